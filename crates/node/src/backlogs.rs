@@ -12,6 +12,7 @@ use causality::{Instant, NodeId};
 use sorted::VecMap;
 
 use crate::context::Context;
+use crate::time::pace::Pace;
 
 /// Rates are averages over at most the first time, and at least the second.
 const SPAN_MS_MAX: u64 = 4_000;
@@ -30,10 +31,8 @@ const THROTTLED_PERCENT: u64 = 80;
 #[derive(Debug, Default)]
 pub(crate) struct Backlogs {
     by_subscriber: VecMap<NodeId, Gauge>,
-    /// The rate at which writes are admitted; 0 if they are not throttled.
-    admitted_bytes_per_second: u64,
-    /// When the writes so far will have been made at that rate.
-    paid_until_micros: u64,
+    /// At which writes are admitted.
+    pace: Pace,
 }
 
 #[derive(Debug)]
@@ -120,24 +119,21 @@ impl Backlogs {
         }
         let is_too_long = |gauge: &&Gauge| lag_max_ms > 0 && gauge.wait_ms() > Some(lag_max_ms);
         let slowest = self.by_subscriber.values().filter(is_too_long).map(Gauge::link_rate).min();
-        self.admitted_bytes_per_second = slowest.unwrap_or(0) * THROTTLED_PERCENT / 100;
-        if slowest.is_none() {
-            self.paid_until_micros = 0;
+        match slowest {
+            Some(rate) => self.pace.bytes_per_second = rate * THROTTLED_PERCENT / 100,
+            None => self.pace = Pace::default(),
         }
     }
 
     #[inline]
     pub(crate) fn note_written(&mut self, now: Instant, size: usize) {
-        if let Some(micros) = (size as u64 * 1_000_000).checked_div(self.admitted_bytes_per_second)
-        {
-            self.paid_until_micros = self.paid_until_micros.max(now.0 * 1_000) + micros;
-        }
+        self.pace.spend(now, size);
     }
 
     /// Whether writes must wait now.
     #[inline]
-    pub(crate) const fn is_throttling(&self, now: Instant) -> bool {
-        now.0 < self.paid_until_micros / 1_000
+    pub(crate) fn is_throttling(&self, now: Instant) -> bool {
+        self.pace.bytes_per_second > 0 && self.pace.paused_until(now).is_some()
     }
 }
 
@@ -190,9 +186,7 @@ impl Context {
     /// The error of a write that has been throttled until its deadline.
     pub(crate) fn throttling_error(&self) -> Option<CallError> {
         let longest = self.backlog_statuses().into_iter().max_by_key(|backlog| backlog.wait_ms);
-        longest
-            .filter(|_| self.backlogs.admitted_bytes_per_second > 0)
-            .map(BacklogStatus::into_error)
+        longest.filter(|_| self.backlogs.pace.bytes_per_second > 0).map(BacklogStatus::into_error)
     }
 }
 

@@ -60,7 +60,7 @@ pub enum Notice {
         /// The error.
         why: String,
     },
-    /// The log is too large, and is no longer kept for an owner that is down.
+    /// The log is too large, and is no longer kept for an owner that is down or far behind.
     LogNotKept {
         /// The owner.
         owner: NodeId,
@@ -225,8 +225,8 @@ impl fmt::Display for Notice {
             Self::Superseded { key } => describe_superseded(f, key),
             Self::LogNotKept { owner } => write!(
                 f,
-                "node {} is down, and the log is larger than `log_size_max` or the free disk \
-                 space: it is no longer kept for that node, which will need a snapshot sync",
+                "node {} is down or far behind, and the log is larger than `log_size_max` or the \
+                 free disk space: it is no longer kept for that node, which will need a snapshot sync",
                 owner.0
             ),
             Self::RolledBack { shard, peer: NodeId(peer), unknown } => write!(

@@ -156,7 +156,10 @@ impl Replication {
         let scope_of = |write: &Committed| cx.scope(write.parts[0].shard.0).start;
         let by_scope = writes.chunk_by(|one, next| scope_of(one) == scope_of(next));
         for together in Vec::from_iter(by_scope) {
-            let parts = together.iter().flat_map(|write| write.parts.clone()).collect();
+            let mut parts = Parts::new();
+            if self.outgoing.has_subscribers() {
+                parts.extend(together.iter().flat_map(|write| write.parts.iter().cloned()));
+            }
             let subscribers = self.outgoing.offer_own(cx, &parts);
             for write in together {
                 self.await_remote_owners(cx, primaries, write, &subscribers);

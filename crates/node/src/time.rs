@@ -7,6 +7,7 @@
 
 pub(crate) mod cluster_clock;
 pub(crate) mod notice;
+pub(crate) mod pace;
 
 use causality::{Instant, Millis};
 

@@ -32,6 +32,7 @@ use crate::mutation::Mutation;
 use crate::mutation::calls::mutate_replica;
 use crate::notice::Notice;
 use crate::primaries::Primaries;
+use crate::time::pace::Pace;
 use neighbours::{Neighbours, announce};
 use sources::Sources;
 use window::Window;
@@ -66,6 +67,8 @@ pub(crate) struct SnapshotSyncs {
     /// A slow WAN must not hold up the pages from this datacenter.
     near_window: Window,
     far_window: Window,
+    /// This node's share of `wan_bytes_per_second`.
+    far_pace: Pace,
     sources: Sources,
     neighbours: Neighbours,
     /// When the replicas take their next steps, and which one first.
@@ -388,6 +391,9 @@ impl SnapshotSyncs {
         }
         page.is_last |= cx.is_mutated(Mutation::SnapshotSyncEarly);
         cx.transfers.fetched(page.rows.len() as u64);
+        if !cx.topology.is_near(from) {
+            self.far_pace.spend(cx.now, page.rows.len());
+        }
         let known = sync.known.as_mut().and_then(|all| all.remove(&number)).unwrap_or_default();
         let copy = |replica: &mut Replica| {
             page.complete(&known).and_then(|()| replica.copy_page(&mut cx.store, &page))
@@ -409,7 +415,19 @@ impl SnapshotSyncs {
 
     fn ask_for_pages(&mut self, cx: &mut Context) {
         self.fill_window(cx, self.near_window.size(), |cx, source| cx.topology.is_near(source));
-        self.fill_window(cx, self.far_window.size(), |cx, source| !cx.topology.is_near(source));
+        let mut far_size = self.far_window.size();
+        let rate = cx.config.coordination.wan_bytes_per_second;
+        if rate > 0 {
+            // All nodes of this datacenter may be copying, and each asks for a second's worth.
+            let count = 1 + cx.other_members().filter(|it| cx.topology.is_near(*it)).count();
+            self.far_pace.bytes_per_second = rate.div_ceil(count as u64);
+            let size = usize::try_from(self.far_pace.bytes_per_second).unwrap_or(usize::MAX);
+            far_size = far_size.min(size.div_ceil(cx.config.coordination.page_size));
+        }
+        match self.far_pace.paused_until(cx.now) {
+            Some(until) => self.wake_at(until),
+            None => self.fill_window(cx, far_size, |cx, source| !cx.topology.is_near(source)),
+        }
     }
 
     /// Fills a window, evenly among the syncs whose sources share it.
@@ -446,6 +464,7 @@ impl SnapshotSyncs {
             self.wake_at(cx.now.plus(POLL_MS));
         }
         self.begin_waiting(cx, primaries);
+        self.ask_for_pages(cx);
         let is_finishing = |(_, sync): &(&u16, &SnapshotSync)| matches!(sync.step, Step::Finishing);
         let shards = self.open.range(self.next_shard..).chain(self.open.range(..self.next_shard));
         let shards: Vec<u16> = shards.filter(is_finishing).map(|(shard, _)| *shard).collect();

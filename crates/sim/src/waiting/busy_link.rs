@@ -245,6 +245,22 @@ fn a_bound_on_the_lag_slows_writers_down_and_a_cut_does_not() {
 
 #[test]
 #[ignore = "runs in CI"]
+fn a_datacenter_that_is_too_far_behind_takes_snapshots_within_the_limit_on_the_rate() {
+    marks::check!(log_truncated_past_slow_owner);
+    let mut setup = Setup { log_bytes_max: 1 << 20, ..behind_a_link(2) };
+    setup.coordination = CoordinationConfig { wan_bytes_per_second: 60_000, ..setup.coordination };
+    let mut load = Load::start(0, &setup);
+    let mut writers = Writers::new(&mut load, &[0], 16);
+    writers.write_for(&mut load, 90_000).unwrap();
+    let carried_before = load.world.network.limited_size;
+    load.run_for(60_000).unwrap();
+    let rate = (load.world.network.limited_size - carried_before) / 60;
+    assert!((20_000..2 * 60_000).contains(&rate), "{rate} bytes a second");
+    assert!(load.world.processes().any(|node| node.status().delivered.snapshot_syncs > 0));
+}
+
+#[test]
+#[ignore = "runs in CI"]
 fn a_limit_on_the_rate_leaves_the_rest_of_the_link_free() {
     let mut setup = behind_a_link(2);
     setup.coordination = CoordinationConfig { wan_bytes_per_second: 250_000, ..setup.coordination };

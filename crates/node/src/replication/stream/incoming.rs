@@ -23,7 +23,7 @@ use crate::shard_set::ShardSet;
 pub(crate) use super::receiving::Surroundings;
 
 /// How long the source of a repair stream may stay silent before the stream is given up.
-const SILENCE_MS: u64 = 20_000;
+const GIVE_UP_MS: u64 = 20_000;
 
 /// How often a stream that waits for its neighbours is looked at.
 const PAUSE_MS: u64 = 5;
@@ -400,7 +400,7 @@ impl Incoming {
     fn time_out(&mut self, cx: &mut Context, key: StreamKey) {
         let Some(stream) = self.streams.get_mut(&key) else { return };
         if stream.poll_at.is_some_and(|at| at <= cx.now) {
-            if cx.due(stream.heard_at.plus(SILENCE_MS)) <= cx.now {
+            if cx.due(stream.heard_at.plus(GIVE_UP_MS)) <= cx.now {
                 return self.close(cx, key);
             }
             stream.poll(cx);

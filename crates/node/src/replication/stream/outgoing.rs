@@ -58,6 +58,10 @@ impl Outgoing {
         self.standing_count = self.streams.keys().filter(|key| key.is_standing()).count();
     }
 
+    pub(crate) const fn has_subscribers(&self) -> bool {
+        self.standing_count > 0
+    }
+
     /// Whether another datacenter has subscribed to this node for a shard.
     pub(crate) fn is_source(&self, cx: &Context, shard: u16) -> bool {
         let mut streams = self.streams.range(StreamKey::all_in(cx.scope(shard).start));
@@ -240,7 +244,7 @@ impl Outgoing {
             sample.at = cx.now;
             sample.ops_count += ops_count;
             sample.size += size;
-            sample.arrived_size = self.windows[&key.peer].arrived_size();
+            sample.arrived_size = self.windows[&key.peer].carried_size();
         }
         cx.backlogs.measure(samples, cx.config.coordination.replication_lag_max_ms);
     }
@@ -273,7 +277,7 @@ impl Outgoing {
             let standing = self.streams.iter().filter(|(key, _)| key.peer == peer);
             let count: usize = standing.map(|(_, stream)| stream.scope.len()).sum();
             let total = u64::from(cx.topology.shard_count());
-            window.bytes_per_second = (rate * (count as u64).clamp(1, total) / total).max(1);
+            window.pace.bytes_per_second = (rate * (count as u64).clamp(1, total) / total).max(1);
         }
     }
 }

@@ -16,6 +16,7 @@ use wire::Credit;
 
 use super::CREDIT_SIZE;
 use crate::context::Context;
+use crate::time::pace::Pace;
 
 /// The queue holds what the link carries in this time, and this many bytes more.
 const QUEUE_MS: u64 = 150;
@@ -44,15 +45,14 @@ const IDLE_MS: u64 = 2_000;
 /// The most receipts that are waited for.
 const RECEIPTS_COUNT_MAX: usize = 4_096;
 
-/// For how long `wan_bytes_per_second` may be saved up.
-const SAVED_MICROS: u64 = 200_000;
-
 #[derive(Debug, Default)]
 pub(super) struct Window {
     is_near: bool,
     /// Bytes since the link came up.
     sent_size: u64,
     arrived_size: u64,
+    /// Those among the arrived that were lost instead.
+    lost_size: u64,
     /// What `sent_size` was when a receipt was last asked for.
     asked_size: u64,
     receipts: VecDeque<Receipt>,
@@ -65,10 +65,8 @@ pub(super) struct Window {
     /// Without the queue on the way to the subscriber.
     round_trip_ms: u64,
     heard_at: Instant,
-    /// The link's share of `wan_bytes_per_second`; 0 for no limit.
-    pub(super) bytes_per_second: u64,
-    /// When the bytes so far will have been sent at that rate.
-    paid_until_micros: u64,
+    /// The link's share of `wan_bytes_per_second`.
+    pub(super) pace: Pace,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -91,8 +89,8 @@ impl Window {
         Self { is_near, ..Self::default() }
     }
 
-    pub(super) const fn arrived_size(&self) -> u64 {
-        self.arrived_size
+    pub(super) const fn carried_size(&self) -> u64 {
+        self.arrived_size - self.lost_size
     }
 
     pub(super) fn size(&self, cx: &Context, traffic: Traffic) -> u64 {
@@ -122,7 +120,7 @@ impl Window {
             && !self.arrivals.is_empty()
             && !self.receipts.is_empty()
             && self.unheard_ms(now) < self.round_trip_ms + ASSUMED_MS;
-        self.limited_until(now).or(is_growing.then(|| now.plus(PACE_MS)))
+        self.pace.paused_until(now).or(is_growing.then(|| now.plus(PACE_MS)))
     }
 
     pub(super) fn has_room(&self, cx: &Context, traffic: Traffic) -> bool {
@@ -133,12 +131,7 @@ impl Window {
             && !self.is_drained();
         !is_draining
             && self.sent_size - self.arrived_size < self.size(cx, traffic)
-            && self.limited_until(cx.now).is_none()
-    }
-
-    /// Until when the limit on the rate lets nothing leave.
-    fn limited_until(&self, now: Instant) -> Option<Instant> {
-        Some(Instant(self.paid_until_micros.div_ceil(1_000))).filter(|until| now < *until)
+            && self.pace.paused_until(cx.now).is_none()
     }
 
     fn is_drained(&self) -> bool {
@@ -149,10 +142,7 @@ impl Window {
     pub(super) fn send(&mut self, now: Instant, size: usize, wants_receipt: bool) -> u64 {
         let is_alone = self.is_drained();
         self.sent_size += size as u64;
-        if let Some(micros) = (size as u64 * 1_000_000).checked_div(self.bytes_per_second) {
-            let earliest = (now.0 * 1_000).saturating_sub(SAVED_MICROS);
-            self.paid_until_micros = self.paid_until_micros.max(earliest) + micros;
-        }
+        self.pace.spend(now, size);
         if !wants_receipt && self.sent_size - self.asked_size < CREDIT_SIZE as u64 {
             return 0;
         }
@@ -196,6 +186,7 @@ impl Window {
             marks::hit!(stream_rate_forgotten);
             self.measure_at = now;
             self.arrivals.clear();
+            self.lost_size += skipped.sent_size.saturating_sub(self.arrived_size);
             self.arrived_size = skipped.sent_size;
         }
         self.arrivals.push_back((arrived_at, std::mem::replace(&mut self.arrived_size, receipt)));
