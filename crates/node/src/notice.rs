@@ -226,7 +226,8 @@ impl fmt::Display for Notice {
             Self::LogNotKept { owner } => write!(
                 f,
                 "node {} is down or far behind, and the log is larger than `log_size_max` or the \
-                 free disk space: it is no longer kept for that node, which will need a snapshot sync",
+                 free disk space: it is no longer kept for that node, which will need a \
+                 snapshot sync",
                 owner.0
             ),
             Self::RolledBack { shard, peer: NodeId(peer), unknown } => write!(

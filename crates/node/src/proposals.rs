@@ -13,6 +13,7 @@
 //! show of it leaves the node but the proposal itself. A node that ceases to be primary rewinds
 //! them at once. An owner holds nothing for a term below the one that it has promised.
 
+mod follower;
 mod following;
 mod held;
 mod leading;

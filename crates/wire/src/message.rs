@@ -229,8 +229,13 @@ pub enum Message {
         /// How far that is.
         state: FarSync,
     },
-    /// Tells an owner nearby that this stream brings the sender a backlog from another datacenter.
-    FarBacklog(StreamId),
+    /// Tells an owner nearby that a stream brings the sender a backlog from another datacenter.
+    FarBacklog {
+        /// The stream.
+        stream: StreamId,
+        /// Whether it brings all shards of its scope: none awaits a snapshot.
+        has_all: bool,
+    },
     /// Releases a snapshot.
     SnapshotClosed {
         /// The shard.

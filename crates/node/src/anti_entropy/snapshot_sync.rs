@@ -67,7 +67,6 @@ pub(crate) struct SnapshotSyncs {
     /// A slow WAN must not hold up the pages from this datacenter.
     near_window: Window,
     far_window: Window,
-    /// This node's share of `wan_bytes_per_second`.
     far_pace: Pace,
     sources: Sources,
     neighbours: Neighbours,
@@ -215,6 +214,8 @@ impl SnapshotSyncs {
     /// its followers, unless they show no sign of copying.
     fn take_waiting(&mut self, cx: &Context, primaries: &Primaries) -> Option<(u16, NodeId)> {
         let far_count = self.open.values().filter(|sync| !cx.topology.is_near(sync.source)).count();
+        // A source releases a snapshot whose turn does not come for a minute.
+        let far_count_max = FAR_SYNCS_MAX.min(far_pages_count_max(cx));
         let is_left = |shard| {
             self.neighbours.is_copying(cx, shard)
                 || self.neighbours.are_expected(cx) && !primaries.followers(cx, shard).is_empty()
@@ -227,7 +228,7 @@ impl SnapshotSyncs {
                 return Some((0, shard));
             }
             let own = xxh3_64_with_seed(&shard.to_le_bytes(), cx.config.me.0.into());
-            (far_count < FAR_SYNCS_MAX && !is_left(shard)).then_some((own, shard))
+            (far_count < far_count_max && !is_left(shard)).then_some((own, shard))
         };
         let (_, shard) = self.waiting.iter().filter_map(rank).min()?;
         Some((shard, self.waiting.remove(&shard)?))
@@ -392,6 +393,7 @@ impl SnapshotSyncs {
         page.is_last |= cx.is_mutated(Mutation::SnapshotSyncEarly);
         cx.transfers.fetched(page.rows.len() as u64);
         if !cx.topology.is_near(from) {
+            self.far_pace.bytes_per_second = far_bytes_per_second(cx);
             self.far_pace.spend(cx.now, page.rows.len());
         }
         let known = sync.known.as_mut().and_then(|all| all.remove(&number)).unwrap_or_default();
@@ -415,15 +417,7 @@ impl SnapshotSyncs {
 
     fn ask_for_pages(&mut self, cx: &mut Context) {
         self.fill_window(cx, self.near_window.size(), |cx, source| cx.topology.is_near(source));
-        let mut far_size = self.far_window.size();
-        let rate = cx.config.coordination.wan_bytes_per_second;
-        if rate > 0 {
-            // All nodes of this datacenter may be copying, and each asks for a second's worth.
-            let count = 1 + cx.other_members().filter(|it| cx.topology.is_near(*it)).count();
-            self.far_pace.bytes_per_second = rate.div_ceil(count as u64);
-            let size = usize::try_from(self.far_pace.bytes_per_second).unwrap_or(usize::MAX);
-            far_size = far_size.min(size.div_ceil(cx.config.coordination.page_size));
-        }
+        let far_size = self.far_window.size().min(far_pages_count_max(cx));
         match self.far_pace.paused_until(cx.now) {
             Some(until) => self.wake_at(until),
             None => self.fill_window(cx, far_size, |cx, source| !cx.topology.is_near(source)),
@@ -633,6 +627,19 @@ impl SnapshotSync {
             cx.send(self.source, Message::SnapshotClosed { shard, session, is_damaged });
         }
     }
+}
+
+/// This node's share of `wan_bytes_per_second`: all nodes of its datacenter may be copying.
+fn far_bytes_per_second(cx: &Context) -> u64 {
+    let rate = cx.config.coordination.wan_bytes_per_second;
+    let neighbours = cx.other_members().filter(|node| cx.topology.is_near(*node));
+    if rate == 0 { 0 } else { rate.div_ceil(1 + neighbours.count() as u64) }
+}
+
+/// How many pages that share allows in a second.
+fn far_pages_count_max(cx: &Context) -> usize {
+    let size = usize::try_from(far_bytes_per_second(cx)).ok().filter(|size| *size > 0);
+    size.map_or(usize::MAX, |size| size.div_ceil(cx.config.coordination.page_size))
 }
 
 /// Whether a peer may be the source. A bootstrapping replica must copy from an owner: a removed

@@ -1,7 +1,7 @@
 //! Plans a read: which owners to ask, and whether for the call's keys or the whole shard.
 //!
-//! A call waits only for what is missing on its keys. The owners name those operations, and a stream
-//! brings them with their causes.
+//! A call waits only for what is missing on its keys. The owners name those operations, and a
+//! stream brings them with their causes.
 //!
 //! No more owners are asked than the level needs, the nearest first. When one of them exceeds its
 //! 99th percentile, or cannot answer, the others are asked as well: at once for a few percent of

@@ -10,8 +10,8 @@
 //! cannot run one at all, it refuses the rest, and the sender retries those in order.
 //!
 //! The calls on one shard of a linearizable keyspace do not wait for each other either: they join
-//! the queue of its leader in order, and are decided in one *batch*. If one has to leave that queue,
-//! all are retried like a sequence.
+//! the queue of its leader in order, and are decided in one *batch*. If one has to leave that
+//! queue, all are retried like a sequence.
 //!
 //! A call that has run and changed nothing is refused too, if the proposals that it has seen stay
 //! undecided. The calls behind it have run by then, so it is *overtaken*, and is not retried.
@@ -359,7 +359,7 @@ impl Pipelines {
         })
     }
 
-    /// Holds a call of a sequence or a batch for a retry, because it had no effect, and closes that.
+    /// Holds a call of a sequence or a batch that had no effect for a retry, and closes its group.
     pub(super) fn retry(&mut self, cx: &mut Context, calls: &mut Calls, incoming: IncomingCall) {
         let requester = incoming.requester;
         let call @ InFlight { position, shard, .. } = self.in_flight[&requester];

@@ -23,7 +23,7 @@ use crate::event::WaitProgress;
 /// The pause between two requests doubles from one millisecond to this.
 const PAUSE_MS: u64 = 50;
 
-/// Later it is the time so far divided by this, so a backlog is not asked after twenty times a second.
+/// Later it is the time so far divided by this: a backlog must not be asked after all the time.
 const WAITED_PART: u64 = 8;
 
 /// An owner that has not answered is asked again only after this long, or many waits would flood a

@@ -45,21 +45,7 @@ impl Coordinator {
         ahead_size: Option<usize>,
     ) -> Result<bool, ReadId> {
         if let Place::Agreed(keyspace, _) = cx.place_of(call) {
-            // Its order may have forked, and then an answer would depend on who leads.
-            if cx.diverged.iter().any(|(of, _)| *of == shard) {
-                let text = format!("the copies of shard {shard} differ: see `starling status`");
-                self.fail(reply_to.requester, CallError::Storage(text));
-                return Ok(true);
-            }
-            let ReplyTo { requester, deadline, .. } = reply_to;
-            let incoming =
-                IncomingCall::new(requester, shard, call.clone(), Needs::Nothing, deadline);
-            if self.pipelines.join_batch(requester) {
-                self.leader().join_group(cx, (keyspace, shard), incoming);
-            } else {
-                self.park(cx, incoming);
-            }
-            return Ok(false);
+            return Ok(self.queue_for_batch(cx, reply_to, (keyspace, shard), call));
         }
         let admitted = admit(cx, call, Target::Owned(shard));
         if reply_to.run_as != RunAs::Primary
@@ -108,6 +94,30 @@ impl Coordinator {
         }
         self.finish(cx, reply_to, ran, outcome);
         Ok(true)
+    }
+
+    /// Has a call of a linearizable keyspace wait for its batch. Returns true if it is refused.
+    fn queue_for_batch(
+        &mut self,
+        cx: &mut Context,
+        reply_to: ReplyTo,
+        (keyspace, shard): (Keyspace, u16),
+        call: &Call,
+    ) -> bool {
+        // Its order may have forked, and then an answer would depend on who leads.
+        if cx.diverged.iter().any(|(of, _)| *of == shard) {
+            let text = format!("the copies of shard {shard} differ: see `starling status`");
+            self.fail(reply_to.requester, CallError::Storage(text));
+            return true;
+        }
+        let ReplyTo { requester, deadline, .. } = reply_to;
+        let incoming = IncomingCall::new(requester, shard, call.clone(), Needs::Nothing, deadline);
+        if self.pipelines.join_batch(requester) {
+            self.leader().join_group(cx, (keyspace, shard), incoming);
+        } else {
+            self.park(cx, incoming);
+        }
+        false
     }
 
     /// Answers a call that has changed nothing once the proposals before it are committed.

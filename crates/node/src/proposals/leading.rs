@@ -19,12 +19,13 @@ use smallvec::SmallVec;
 use wire::shard::OpsResponse;
 use wire::{Batch, Message, Parts, RequestId, ShardOps};
 
+use super::follower::{Follower, State};
 use super::following::LACKING_MS;
 use super::held::commit_held;
 use super::lineage::{Assurance, Lineage};
 use super::steps::{Cut, Held, Position, Progress, Step};
 use super::terms::Opening;
-use super::{LARGE_TAIL_SIZE, Proposals, Role, Scope};
+use super::{Proposals, Role, Scope};
 use crate::calls::admission::need_of;
 use crate::cluster::incarnations::advance_incarnation;
 use crate::cluster::levels::{Nodes, meet_level};
@@ -41,13 +42,6 @@ const ANNOUNCE_MS: u64 = 1;
 
 /// How long the record of a commit waits for a write to be flushed with.
 const RECORD_MS: u64 = 100;
-
-/// After how long a follower that owes an answer is asked for it, and the least time between two
-/// `Accept`s to one follower.
-const PROBE_MS: u64 = 200;
-
-/// That least time doubles up to so many times while `Accept`s with a large tail are repeated.
-const DOUBLINGS_MAX: u32 = 3;
 
 /// The most committed writes for which it is noted when the followers apply them.
 const UNAPPLIED_COUNT_MAX: usize = 4_096;
@@ -96,81 +90,6 @@ struct Proposal {
     calls: Vec<RequestId>,
     /// Answers to peers that show the same.
     messages: Vec<(NodeId, Message)>,
-}
-
-#[derive(Debug)]
-struct Follower {
-    node: NodeId,
-    /// How many `Accept`s it has been sent, and when the last.
-    attempt: u64,
-    accept_at: Option<Instant>,
-    /// How often in a row it has been sent a large tail again, and when it was last sent one.
-    repeats_count: u32,
-    large_at: Option<Instant>,
-    state: State,
-    /// When it last answered, or was asked to.
-    heard_at: Instant,
-}
-
-#[derive(Debug)]
-enum State {
-    /// It needs an `Accept`, and gets no proposals.
-    Lost,
-    CatchingUp,
-    Accepted(Progress),
-}
-
-impl Follower {
-    const fn new(node: NodeId, now: Instant) -> Self {
-        Self {
-            node,
-            attempt: 0,
-            accept_at: None,
-            repeats_count: 0,
-            large_at: None,
-            state: State::Lost,
-            heard_at: now,
-        }
-    }
-
-    /// Notes an `Accept` with a tail of some size.
-    fn begin_attempt(&mut self, cx: &mut Context, tail_size: usize) {
-        self.attempt = cx.new_request().0;
-        self.accept_at = Some(cx.now);
-        self.state = State::CatchingUp;
-        let is_large = tail_size >= LARGE_TAIL_SIZE;
-        let is_recent = |at: Instant| cx.now < at.plus(2 * (PROBE_MS << DOUBLINGS_MAX));
-        let is_repeat = is_large && self.large_at.is_some_and(is_recent);
-        self.repeats_count = if is_repeat { DOUBLINGS_MAX.min(self.repeats_count + 1) } else { 0 };
-        self.large_at = is_large.then_some(cx.now);
-    }
-
-    /// Its progress, if it takes the proposals of a shard.
-    #[inline]
-    fn progress_in(&self, shard: u16) -> Option<&Progress> {
-        let State::Accepted(progress) = &self.state else { return None };
-        (!progress.lacking.contains(shard)).then_some(progress)
-    }
-
-    /// When it is sent an `Accept`, or asked how far it is.
-    fn next_deadline(&self, cx: &Context, last: u64) -> Option<Instant> {
-        let due = match &self.state {
-            State::Accepted(progress) if progress.applied >= last => {
-                let is_owned = |shard| cx.topology.is_owner(shard, self.node);
-                if !progress.lacking.iter().any(is_owned) {
-                    return None;
-                }
-                marks::hit!(follower_left_shard_out);
-                // It asks for another `Accept` by itself, but that message may be lost.
-                self.heard_at.plus(2 * LACKING_MS)
-            }
-            State::Lost => {
-                self.accept_at.map_or(Instant(0), |at| at.plus(PROBE_MS << self.repeats_count))
-            }
-            State::CatchingUp | State::Accepted(_) => self.heard_at.plus(PROBE_MS),
-        };
-        cx.is_reachable(self.node).then_some(due)
-    }
 }
 
 impl Proposal {
@@ -519,12 +438,7 @@ impl Leading {
         let Some(follower) = self.followers.iter_mut().find(is_it) else { return };
         follower.heard_at = cx.now;
         let Some(progress) = held.progress else {
-            // One that has only lost a message need not wait.
-            if matches!(follower.state, State::Accepted(_)) && follower.repeats_count == 0 {
-                follower.accept_at = None;
-            }
-            follower.state = State::Lost;
-            return;
+            return follower.fall_out();
         };
         let known = match &follower.state {
             _ if progress.held > last || progress.applied > progress.held => return,

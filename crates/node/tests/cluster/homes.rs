@@ -191,8 +191,8 @@ fn take_outcomes(net: &mut Net) -> Vec<Outcome> {
 
 #[test]
 fn a_pipeline_is_decided_in_batches_from_every_node() {
-    for at in [1, 2, 4, 5].map(id) {
-        let mut net = start(&[3, 3], 1, true);
+    for at in [1, 2, 3, 4].map(id) {
+        let mut net = start(&[2, 2, 2], 1, true);
         (1..=6).for_each(|node| net.slow_down(id(node), 25));
         net.run(2_000);
         let mut total = 0;

@@ -96,7 +96,11 @@ impl Replica {
     }
 
     /// Returns false for a dead version that nothing here has superseded, cleared or expired.
-    fn has_evidence(&self, store: &mut dyn Store, op: &Op<'_>) -> Result<bool, ReplicaError> {
+    pub(super) fn has_evidence(
+        &self,
+        store: &mut dyn Store,
+        op: &Op<'_>,
+    ) -> Result<bool, ReplicaError> {
         let Body::Dead { expiry } = op.body else { return Ok(true) };
         Ok(self.is_mutated(Mutation::DeadNeedsNoEvidence)
             || op.cell.is_dropped(expiry, self.state.horizon)

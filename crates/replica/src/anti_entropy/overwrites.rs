@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use causality::Dot;
 use cells::types::{counter, logins};
 use cells::{CellAddress, Family, Op, OwnedBody, OwnedOp};
+use storage::Store;
 
 use crate::replica::Replica;
 
@@ -30,12 +31,14 @@ impl Replica {
     #[must_use]
     pub fn successors<'a>(
         &self,
+        store: &mut dyn Store,
         ops: impl DoubleEndedIterator<Item = &'a OwnedOp>,
     ) -> Successors<'a> {
         let mut successors = Successors::default();
         for op in ops.rev().map(OwnedOp::borrow) {
-            let is_dead = matches!(op.body, cells::Body::Dead { .. });
-            if self.check_log_entry(&op).is_ok() && (!is_dead || successors.supersede(&op)) {
+            let is_proven =
+                successors.supersede(&op) || self.has_evidence(store, &op).is_ok_and(|it| it);
+            if is_proven && self.check_log_entry(&op).is_ok() {
                 successors.0.extend(op.removed.iter().map(|dot| (*dot, op.cell)));
             }
         }

@@ -7,7 +7,7 @@ use replica::{CUT_GRID_MS, Mutation, Replica, SealedDetail, Settings};
 use storage::MemoryStore;
 use wire::shard::OpsResponse;
 
-use crate::common::{apply_backlog, read_backlog};
+use crate::backlog::{apply_backlog, read_backlog};
 
 const KEY_COUNT: u64 = 50;
 

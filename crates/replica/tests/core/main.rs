@@ -6,9 +6,9 @@
 #![expect(unreachable_pub, reason = "a test binary exports nothing")]
 #![expect(clippy::unwrap_used, clippy::print_stdout, reason = "tests panic and print")]
 
+#[path = "../backlog/mod.rs"]
+mod backlog;
 mod checks;
-#[path = "../common/mod.rs"]
-mod common;
 mod cutoffs;
 mod models;
 mod mutations;

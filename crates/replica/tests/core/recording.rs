@@ -1,6 +1,7 @@
 //! A store that can crash: it knows its last checkpoint and the entries appended since.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use storage::{
     Entry, EntryId, LogOrder, MemoryStore, Pin, Pinned, Row, RowKey, ScanControl, Store, StoreError,
@@ -12,6 +13,8 @@ pub struct RecordingStore {
     now: MemoryStore,
     checkpoint: MemoryStore,
     since: Vec<Entry>,
+    /// The parts of those that lie between two marks.
+    joined: Vec<Range<usize>>,
     /// Each pin with that of `now`, once a checkpoint has come.
     pins: BTreeMap<Pin, Option<Pin>>,
     last_pin: u64,
@@ -24,6 +27,7 @@ impl RecordingStore {
     pub fn checkpoint(&mut self) {
         self.checkpoint = self.now.clone();
         self.since.clear();
+        self.joined.clear();
         self.pins.values_mut().for_each(|pin| _ = pin.get_or_insert_with(|| self.now.pin()));
     }
 
@@ -36,10 +40,17 @@ impl RecordingStore {
         self.since.len()
     }
 
+    /// Has a crash keep all entries from an index on or none, as the marks of a real log do.
+    pub fn join_from(&mut self, start: usize) {
+        self.joined.push(start..self.since.len());
+    }
+
     /// Reverts to the checkpoint plus the first `kept` later entries, and returns those for replay.
     pub fn crash(&mut self, kept: usize) -> Vec<Entry> {
         self.now = self.checkpoint.clone();
+        let kept = self.joined.iter().find(|it| it.contains(&kept)).map_or(kept, |it| it.start);
         self.since.truncate(kept);
+        self.joined.retain(|it| it.end <= kept);
         self.pins.clear();
         for entry in &self.since {
             let mut known = Vec::new();

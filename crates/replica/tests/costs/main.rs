@@ -2,8 +2,8 @@
 
 #![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
 
-#[path = "../common/mod.rs"]
-mod common;
+#[path = "../backlog/mod.rs"]
+mod backlog;
 
 use causality::{Actor, Dots, Incarnation, Millis, NodeId};
 use cells::{Change, Family, KeyAddress, Keyspace};
@@ -68,13 +68,13 @@ fn pull(receiver: &mut Side, source: &mut Side) -> (usize, usize) {
     let OpsResponse::Dots { horizon, .. } = response else { panic!("{response:?}") };
     let mut bytes = receiver.send(&Message::OpsRequest { shard, request, query });
     bytes += source.send(&Message::OpsResponse { shard, request, response });
-    let ops = common::read_backlog(&receiver.replica, &source.replica, &mut source.store);
+    let ops = backlog::read_backlog(&receiver.replica, &source.replica, &mut source.store);
     for page in ops.chunks((1 << 20) / (KEY_SIZE + PAYLOAD_SIZE)) {
         let batch = wire::Batch { shard, request };
         let part = wire::ShardOps::new(batch, wire::After::new(), page.to_vec().into());
         bytes += source.send(&Message::Unit(part.into()));
     }
-    common::apply_backlog(&mut receiver.replica, &mut receiver.store, NOW, horizon, &ops);
+    backlog::apply_backlog(&mut receiver.replica, &mut receiver.store, NOW, horizon, &ops);
     (bytes, ops.len())
 }
 

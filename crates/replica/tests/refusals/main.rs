@@ -2,8 +2,8 @@
 
 #![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
 
-#[path = "../common/mod.rs"]
-mod common;
+#[path = "../backlog/mod.rs"]
+mod backlog;
 
 use std::assert_matches;
 
@@ -60,7 +60,7 @@ impl Side {
 
     /// Applies operations as a page of a log.
     fn page(&mut self, ops: &[OwnedOp]) -> Result<(), ReplicaError> {
-        let successors = self.replica.successors(ops.iter());
+        let successors = self.replica.successors(&mut self.store, ops.iter());
         ops.iter().try_for_each(|op| {
             self.replica.apply_log_entry(&mut self.store, NOW, &op.borrow(), &successors).map(drop)
         })
@@ -321,8 +321,8 @@ fn a_quarantined_replica_serves_only_its_log() {
     side.replica.scrub(&mut side.store).unwrap_err();
 
     let mut other = Side::new();
-    let ops = common::read_backlog(&other.replica, &side.replica, &mut side.store);
-    common::apply_backlog(&mut other.replica, &mut other.store, NOW, Millis(0), &ops);
+    let ops = backlog::read_backlog(&other.replica, &side.replica, &mut side.store);
+    backlog::apply_backlog(&mut other.replica, &mut other.store, NOW, Millis(0), &ops);
     assert_eq!(ops.len(), 2);
     assert!(other.replica.covers(&side.replica.whole_clock()));
 

@@ -2,8 +2,8 @@
 
 #![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
 
-#[path = "../common/mod.rs"]
-mod common;
+#[path = "../backlog/mod.rs"]
+mod backlog;
 
 use causality::{Actor, Incarnation, Millis, NodeId};
 use cells::types::zset::{self, Toward};
@@ -48,8 +48,8 @@ impl Side {
     }
 
     fn pull(&mut self, now: Millis, from: &mut Self) {
-        let ops = common::read_backlog(&self.replica, &from.replica, &mut from.store);
-        common::apply_backlog(
+        let ops = backlog::read_backlog(&self.replica, &from.replica, &mut from.store);
+        backlog::apply_backlog(
             &mut self.replica,
             &mut self.store,
             now,

@@ -5,7 +5,7 @@ use cells::types::{key, logins, string};
 use replica::{Mutation, Replica, Settings, SnapshotState, Suspected, SyncProgress};
 use storage::Store;
 
-use crate::common::{apply_backlog, read_backlog};
+use crate::backlog::{apply_backlog, read_backlog};
 use crate::{BUSY_KEY, Side};
 
 const NOW: Millis = Millis(1_000);

@@ -250,7 +250,7 @@ fn a_datacenter_that_is_too_far_behind_takes_snapshots_within_the_limit_on_the_r
     let mut setup = Setup { log_bytes_max: 1 << 20, ..behind_a_link(2) };
     setup.coordination = CoordinationConfig { wan_bytes_per_second: 60_000, ..setup.coordination };
     let mut load = Load::start(0, &setup);
-    let mut writers = Writers::new(&mut load, &[0], 16);
+    let mut writers = Writers { keys_count: 1_500, ..Writers::new(&mut load, &[0], 16) };
     writers.write_for(&mut load, 90_000).unwrap();
     let carried_before = load.world.network.limited_size;
     load.run_for(60_000).unwrap();

@@ -103,7 +103,7 @@ messages! {
     53 => Frame(frame),
     54 => Credit(credit),
     55 => Invitation(shards),
-    56 => FarBacklog(stream),
+    56 => FarBacklog { stream, has_all },
     57 => Applied(lasts),
 }
 

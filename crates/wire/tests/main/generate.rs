@@ -281,7 +281,7 @@ impl Generator {
                     demand,
                 })
             }
-            _ => Message::FarBacklog(stream),
+            _ => Message::FarBacklog { stream, has_all: self.rng.bool() },
         }
     }
 

@@ -218,7 +218,7 @@ fn sample(kind: Kind) -> Message {
         Kind::HashesRequest => Message::HashesRequest { shard, session, number: 300 },
         Kind::PageHashes => Message::PageHashes { shard, session, number: 300, hashes: [7].into() },
         Kind::FarSync => Message::FarSync { shard, state: wire::shard::FarSync::Installed },
-        Kind::FarBacklog => Message::FarBacklog(STREAM),
+        Kind::FarBacklog => Message::FarBacklog { stream: STREAM, has_all: true },
         Kind::Page => {
             Message::Page { shard, session, number: 300, is_last: true, rows: (*b"rows").into() }
         }

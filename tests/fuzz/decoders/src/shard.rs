@@ -42,7 +42,7 @@ fn take(
         }
         Message::Frame(_) => {
             for (_, ops) in message.op_lists() {
-                let successors = replica.successors(ops.heads());
+                let successors = replica.successors(store, ops.heads());
                 ops.iter().for_each(|op| _ = replica.apply_log_entry(store, NOW, &op, &successors));
             }
         }

@@ -32,8 +32,10 @@ const PAUSE_MS: u64 = 5;
 const ANNOUNCE_EVERY_MS: u64 = 400;
 const BELIEVED_MS: u64 = 1_500;
 
-/// A standing stream lasts at least this long before it is replaced for other shards.
+/// A standing stream lasts at least this long before it is replaced for other shards, which sends
+/// a window again. While snapshots are copied those change all the time.
 const LASTS_MS_MIN: u64 = 1_000;
+const SYNCING_LASTS_MS_MIN: u64 = 5_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct Incoming {
@@ -53,6 +55,7 @@ pub(crate) struct Incoming {
 #[derive(Clone, Copy, Debug)]
 struct FarBacklog {
     by: NodeId,
+    has_all: bool,
     until: Instant,
 }
 
@@ -126,14 +129,21 @@ impl Incoming {
     }
 
     /// Notes that a neighbour receives a backlog. Of two that repair from afar, one must go on.
-    pub(crate) fn on_far_backlog(&mut self, cx: &mut Context, by: NodeId, stream: StreamId) {
+    pub(crate) fn on_far_backlog(
+        &mut self,
+        cx: &mut Context,
+        by: NodeId,
+        stream: StreamId,
+        has_all: bool,
+    ) {
         let scope = stream.shard.0;
         let goes_first = stream.kind == StreamKind::Standing || by < cx.config.me;
         if goes_first {
             self.close_far_repairs(cx, scope);
         }
         if cx.replicas.contains(scope) {
-            self.far_backlogs.insert(scope, FarBacklog { by, until: cx.now.plus(BELIEVED_MS) });
+            self.far_backlogs
+                .insert(scope, FarBacklog { by, has_all, until: cx.now.plus(BELIEVED_MS) });
         }
     }
 
@@ -201,12 +211,11 @@ impl Incoming {
             let is_expected = other.is_standing() || path != Path::ReadRepair;
             stream.has_backlog(cx.now) || is_expected && stream.is_bringing(cx.now)
         };
-        streams.any(is_bringing) || self.has_far_backlog_beside(cx, key.scope)
+        streams.any(is_bringing) || self.far_backlog_beside(cx, key.scope).is_some()
     }
 
-    fn has_far_backlog_beside(&self, cx: &Context, scope: u16) -> bool {
-        let announced = self.far_backlogs.get(&scope);
-        announced.is_some_and(|it| cx.now < it.until && cx.is_reachable(it.by))
+    fn far_backlog_beside(&self, cx: &Context, scope: u16) -> Option<&FarBacklog> {
+        self.far_backlogs.get(&scope).filter(|it| cx.now < it.until && cx.is_reachable(it.by))
     }
 
     /// Whether a shard's backlog is coming from a log afar that is not known to lack any of it.
@@ -221,7 +230,7 @@ impl Incoming {
             && !standing.clone().any(|stream| stream.has_hole_in(shard))
             && (is_new
                 || standing.any(|stream| stream.is_bringing(cx.now))
-                || self.has_far_backlog_beside(cx, scope))
+                || self.far_backlog_beside(cx, scope).is_some_and(|it| it.has_all))
     }
 
     /// Asks after the standing streams that should have brought what is missing.
@@ -323,12 +332,13 @@ impl Incoming {
                 self.has_waiting |= stream.is_waiting();
                 due_of(cx, stream).inspect(|due| wake_at(&mut self.due, *due));
             }
-            let is_announced = !stream.terms.is_partial && !cx.topology.is_near(key.peer);
+            let has_all = stream.terms.shards.len() == stream.terms.scope.len();
+            let is_announced = (has_all || key.is_standing()) && !cx.topology.is_near(key.peer);
             if is_announced
                 && stream.has_backlog(cx.now)
                 && (backlog.is_none() || key.is_standing())
             {
-                backlog = Some(stream.id);
+                backlog = Some((stream.id, has_all));
             }
         }
         for (key, course) in ended {
@@ -338,7 +348,7 @@ impl Incoming {
                 self.restart(cx, key);
             }
         }
-        backlog.inspect(|stream| self.announce(cx, *stream));
+        backlog.inspect(|(stream, has_all)| self.announce(cx, *stream, *has_all));
     }
 
     fn complete(&mut self, cx: &mut Context, with: &mut Surroundings<'_>, key: StreamKey) {
@@ -364,14 +374,14 @@ impl Incoming {
     }
 
     /// Tells the neighbours that they need not repair from afar.
-    fn announce(&mut self, cx: &mut Context, stream: StreamId) {
+    fn announce(&mut self, cx: &mut Context, stream: StreamId, has_all: bool) {
         let scope = stream.shard.0;
         let last = self.announced_at.entry(scope).or_default();
         if last.plus(ANNOUNCE_EVERY_MS) <= cx.now {
             *last = cx.now;
             for node in neighbours(cx, scope) {
                 marks::hit!(backlog_announced);
-                cx.send(node, Message::FarBacklog(stream));
+                cx.send(node, Message::FarBacklog { stream, has_all });
             }
             if stream.kind == StreamKind::Standing {
                 self.close_far_repairs(cx, scope);
@@ -424,14 +434,20 @@ impl Incoming {
         for key in Vec::from_iter(standing.filter(|key| !wanted.contains_key(key))) {
             self.close(cx, key);
         }
+        let is_syncing = cx.topology.is_one_scope() && cx.transfers.is_any_syncing();
+        let lasts_ms = if is_syncing { SYNCING_LASTS_MS_MIN } else { LASTS_MS_MIN };
         for (key, skip) in wanted {
-            let terms =
-                Terms { skip, ..terms_for(cx, key.scope, Path::Backlog, Wanted::default()) };
+            let terms = Terms {
+                skip,
+                ..terms_for(cx, key.scope, Path::Backlog, wanted_by_bootstraps(cx, key.scope))
+            };
             let is_kept = |stream: &Receiving| {
-                let is_young = cx.now < stream.opened_at.plus(LASTS_MS_MIN);
+                let is_young = cx.now < stream.opened_at.plus(lasts_ms);
                 stream.terms.skip == terms.skip
                     && stream.terms.scope == terms.scope
-                    && (stream.terms.shards == terms.shards || is_young)
+                    && (is_young
+                        || stream.terms.shards == terms.shards
+                            && stream.terms.is_partial == terms.is_partial)
             };
             if !self.streams.get(&key).is_some_and(is_kept) {
                 self.open(cx, key, terms);
@@ -473,6 +489,13 @@ impl Incoming {
         }
         wanted
     }
+}
+
+/// A standing stream also brings the shards that are bootstrapped without a snapshot. In a new
+/// datacenter each node would otherwise fetch their writes from afar by itself.
+fn wanted_by_bootstraps(cx: &Context, scope: u16) -> Wanted {
+    let is_wanted = |shard: &u16| cx.transfers.lacks(*shard) && !cx.transfers.is_syncing(*shard);
+    Wanted { named: cx.scope(scope).filter(is_wanted).collect(), ..Wanted::default() }
 }
 
 fn terms_for(cx: &Context, first: u16, path: Path, wanted: Wanted) -> Terms {

@@ -66,8 +66,8 @@ pub(super) struct Terms {
 pub(super) struct Wanted {
     /// A proposal or an election waits for these.
     pub(super) needed: ShardSet,
-    /// A peer has named operations that these lack. A replica that is being rebuilt asks only then,
-    /// since a log seldom has all that it needs.
+    /// A peer has named operations that these lack. A replica that is being rebuilt repairs only
+    /// then, since a log seldom has all that it needs.
     pub(super) named: ShardSet,
 }
 
@@ -546,13 +546,13 @@ fn has_dead(part: &ShardOps) -> bool {
 }
 
 /// The evidence for the dead versions in some parts.
-fn successors_by_shard<'a>(cx: &Context, parts: &'a Parts) -> VecMap<u16, Successors<'a>> {
+fn successors_by_shard<'a>(cx: &mut Context, parts: &'a Parts) -> VecMap<u16, Successors<'a>> {
     let mut by_shard = VecMap::new();
     for shard in parts.iter().filter(|part| has_dead(part)).map(|part| part.shard.0) {
         let Some(replica) = cx.replicas.get(shard) else { continue };
         let of_shard = parts.iter().filter(|part| part.shard.0 == shard);
         let ops = of_shard.flat_map(|part| part.ops.heads());
-        by_shard.entry(shard).or_insert_with(|| replica.successors(ops));
+        by_shard.entry(shard).or_insert_with(|| replica.successors(&mut cx.store, ops));
     }
     by_shard
 }

@@ -4,7 +4,7 @@
 //! overwrite. The receiver's log then has dead versions, which it passes on.
 
 use causality::{Clock, Dot, Millis};
-use cells::OwnedOp;
+use cells::{OwnedBody, OwnedOp};
 use replica::{Mutation, ReplicaError, SealedDetail, leave_out_overwritten};
 use wire::shard::OpsResponse;
 
@@ -123,7 +123,9 @@ impl Sim {
         let now = self.clock_of(receiver);
         let theirs = self.nodes[source].replica.clock().clone();
         let before = self.nodes[receiver].replica.clock().clone();
-        let successors = self.nodes[receiver].replica.successors(backlog.ops.iter());
+        let node = &mut self.nodes[receiver];
+        let start = node.store.tail_len();
+        let successors = node.replica.successors(&mut node.store, backlog.ops.iter());
         for op in &backlog.ops {
             let node = &mut self.nodes[receiver];
             let applied =
@@ -142,6 +144,9 @@ impl Sim {
             }
         }
         let node = &mut self.nodes[receiver];
+        if backlog.ops.iter().any(|op| matches!(op.body, OwnedBody::Dead { .. })) {
+            node.store.join_from(start);
+        }
         node.replica.seal_completed(&mut node.store).map_err(|error| format!("seal: {error}"))?;
         self.mutate_clock(receiver, &before, &theirs, is_cut);
         Ok(())

@@ -1,4 +1,4 @@
-//! What the suites of this crate share.
+//! Carries a backlog from one replica's log to another replica, for the suites of this crate.
 
 use causality::Millis;
 use cells::OwnedOp;
