@@ -27,8 +27,9 @@ use verification::answering::on_tree_request;
 /// A neighbour that catches up from afar says so in every round. It is believed for this many.
 const BELIEVED_ROUNDS_COUNT: u64 = 6;
 
-/// For how many rounds a replica that is being rebuilt looks nearby for what it lacks from afar.
-const NEIGHBOURS_ROUNDS_COUNT: u64 = 2;
+/// For how long the exchange leaves what it finds missing from afar to a stream, or to a neighbour.
+/// A repair of writes that are only queued on a busy link would make that queue longer.
+const STREAMED_MS: u64 = 2_000;
 
 /// By how much the answer to a fetch may overtake the stream that brings what it names.
 const OVERTAKEN_MS: u64 = 20;
@@ -137,10 +138,10 @@ impl AntiEntropy {
             cx.peers.entry(peer).and_modify(|it| it.note_caught_up(shard, Millis(1)));
         }
         // If no read waits, the operations are probably in flight. From afar they may be anyway.
-        let delay_ms = if request == UNAWAITED && !is_near && !cx.takes_in_order(shard) {
-            // No neighbour passes them on to this replica, but the exchange may find them there.
-            cx.ledger.lag.lag_ms() + NEIGHBOURS_ROUNDS_COUNT * cx.config.exchange_interval_ms
-        } else if self.repairs.is_in_background(request) || request == UNAWAITED && !is_near {
+        let delay_ms = if request == UNAWAITED && !is_near {
+            marks::hit!(exchange_awaits_stream);
+            STREAMED_MS
+        } else if self.repairs.is_in_background(request) {
             cx.ledger.lag.lag_ms()
         } else if is_near {
             0

@@ -147,6 +147,22 @@ fn a_follower_subscribes_while_its_primary_has_no_link() {
 }
 
 #[test]
+fn a_repair_from_afar_ends_while_the_log_goes_on() {
+    marks::check!(repair_ended_before_log);
+    let mut net = Net::start_with(&[1, 1], 1, |config| config.coordination.page_size = 500);
+    net.run(2_000);
+    net.tap = Some(Box::new(|_, _, message| {
+        matches!(message, wire::Message::Frame(_)) && !crate::net::is_repair(message)
+    }));
+    net.slow_down(id(1), 100);
+    write_for(&mut net, &[1], 5_000);
+    assert!(net.nodes[&id(2)].status().delivered.by_exchange > 1_000);
+    net.tap = None;
+    net.run(5_000);
+    assert!(net.is_converged());
+}
+
+#[test]
 fn a_lost_last_frame_is_noticed_without_the_exchange() {
     marks::check!(stream_had_gap);
     let mut net = two_datacenters(1);

@@ -239,6 +239,21 @@ fn a_follower_whose_disk_fails_keeps_the_committed_proposal_and_does_not_count()
     pass("mixed", 32_001_096);
 }
 
+/// Each node of a datacenter that was still being bootstrapped repaired from afar by itself.
+#[test]
+fn a_new_datacenter_shares_one_stream_over_a_busy_link() {
+    marks::check!(backlog_announced);
+    pass("mixed", 37_001_830);
+}
+
+/// The exchange repaired writes that were only queued, which made the queue longer.
+#[test]
+#[ignore = "runs in CI"]
+fn repairs_beside_snapshots_do_not_keep_a_busy_link_full() {
+    marks::check!(exchange_awaits_stream);
+    pass("mixed", 37_001_913);
+}
+
 #[test]
 fn a_reset_that_is_undone_out_of_order_is_counted() {
     marks::check!(increment_overtook_its_race);

@@ -134,6 +134,11 @@ impl Cursor {
         all.filter(|(actor, _)| self.is_owed(*actor)).map(|(_, counters)| counters.count()).sum()
     }
 
+    /// The same with the skipped ones, and those of linearizable keyspaces.
+    pub(super) fn missing_count(&self, cx: &Context) -> u64 {
+        self.missing(cx).values().map(Clock::dot_count).sum()
+    }
+
     /// Passes the skipped operations, so that a later backlog need not read through them. Returns
     /// false, and passes none, if there is a backlog.
     pub(super) fn pass_skipped(&mut self, cx: &Context) -> bool {

@@ -321,7 +321,6 @@ impl Incoming {
     #[inline]
     fn drain_scope(&mut self, cx: &mut Context, with: &mut Surroundings<'_>, scope: u16) {
         let mut ended = Vec::new();
-        let mut backlog = None;
         for (key, stream) in self.streams.range_mut(StreamKey::all_in(scope)) {
             if stream.is_waiting() {
                 match stream.drain(cx, with) {
@@ -332,14 +331,6 @@ impl Incoming {
                 self.has_waiting |= stream.is_waiting();
                 due_of(cx, stream).inspect(|due| wake_at(&mut self.due, *due));
             }
-            let has_all = stream.terms.shards.len() == stream.terms.scope.len();
-            let is_announced = (has_all || key.is_standing()) && !cx.topology.is_near(key.peer);
-            if is_announced
-                && stream.has_backlog(cx.now)
-                && (backlog.is_none() || key.is_standing())
-            {
-                backlog = Some((stream.id, has_all));
-            }
         }
         for (key, course) in ended {
             if course == Course::Complete {
@@ -348,7 +339,7 @@ impl Incoming {
                 self.restart(cx, key);
             }
         }
-        backlog.inspect(|(stream, has_all)| self.announce(cx, *stream, *has_all));
+        self.announce(cx, scope);
     }
 
     fn complete(&mut self, cx: &mut Context, with: &mut Surroundings<'_>, key: StreamKey) {
@@ -373,19 +364,29 @@ impl Incoming {
         }
     }
 
-    /// Tells the neighbours that they need not repair from afar.
-    fn announce(&mut self, cx: &mut Context, stream: StreamId, has_all: bool) {
-        let scope = stream.shard.0;
+    /// Tells the neighbours that they need not repair from afar, if a backlog is arriving.
+    #[inline]
+    fn announce(&mut self, cx: &mut Context, scope: u16) {
+        let has_all = |stream: &Receiving| stream.terms.shards.len() == stream.terms.scope.len();
+        let is_announced = |(key, stream): &(&StreamKey, &Receiving)| {
+            stream.has_backlog(cx.now)
+                && (key.is_standing() || has_all(stream) && !cx.topology.is_near(key.peer))
+        };
+        let announced = self.streams.range(StreamKey::all_in(scope)).filter(is_announced);
+        let Some((key, first)) = announced.min_by_key(|(key, _)| !key.is_standing()) else {
+            return;
+        };
         let last = self.announced_at.entry(scope).or_default();
-        if last.plus(ANNOUNCE_EVERY_MS) <= cx.now {
-            *last = cx.now;
-            for node in neighbours(cx, scope) {
-                marks::hit!(backlog_announced);
-                cx.send(node, Message::FarBacklog { stream, has_all });
-            }
-            if stream.kind == StreamKind::Standing {
-                self.close_far_repairs(cx, scope);
-            }
+        if cx.now < last.plus(ANNOUNCE_EVERY_MS) {
+            return;
+        }
+        *last = cx.now;
+        for node in neighbours(cx, scope) {
+            marks::hit!(backlog_announced);
+            cx.send(node, Message::FarBacklog { stream: first.id, has_all: has_all(first) });
+        }
+        if key.is_standing() {
+            self.close_far_repairs(cx, scope);
         }
     }
 
@@ -427,8 +428,10 @@ impl Incoming {
     /// Opens the standing streams that this node should have, and closes the others.
     fn review(&mut self, cx: &mut Context, primaries: &Primaries) {
         let mut wanted = BTreeMap::new();
-        for scope in scopes(cx) {
+        for scope in Vec::from_iter(scopes(cx)) {
             wanted.extend(self.wanted_in(cx, primaries, scope));
+            // On a slow link, a frame takes longer than an announcement is believed.
+            self.announce(cx, scope);
         }
         let standing = self.streams.keys().copied().filter(|key| key.is_standing());
         for key in Vec::from_iter(standing.filter(|key| !wanted.contains_key(key))) {

@@ -86,6 +86,8 @@ pub(super) struct Receiving {
     pub(super) opened_at: Instant,
     pub(super) heard_at: Instant,
     has_answered: bool,
+    /// Whether the source had more to send after its last frame.
+    is_behind: bool,
     arrived_count: u64,
     chunks: Vec<u8>,
     queue: VecDeque<Queued>,
@@ -156,6 +158,7 @@ impl Receiving {
             opened_at: cx.now,
             heard_at: cx.now,
             has_answered: false,
+            is_behind: false,
             arrived_count: 0,
             chunks: Vec::new(),
             queue: VecDeque::new(),
@@ -254,6 +257,11 @@ impl Receiving {
                 marks::hit!(stream_had_gap);
                 Course::Broken
             }
+            // Its credit may be waiting behind the backlog of the other direction.
+            Payload::Probe if self.is_behind && self.queue.is_empty() => {
+                self.bringing_until = cx.now.plus(BRINGING_MS);
+                Course::Open
+            }
             Payload::Probe => Course::Open,
             _ if number < self.arrived_count => Course::Open,
             payload => {
@@ -264,6 +272,8 @@ impl Receiving {
     }
 
     fn enqueue(&mut self, cx: &mut Context, number: u64, payload: Payload) -> Course {
+        self.is_behind =
+            !matches!(payload, Payload::Unit(_) | Payload::Page(LogPage { end: PageEnd::Log, .. }));
         let data = match payload {
             Payload::Chunk(bytes) => return self.add_chunk(cx, number, &bytes),
             Payload::Unit(unit) => {

@@ -54,6 +54,9 @@ pub(super) struct Sending {
     ops_size: u64,
     /// How many bytes are still sent before overwritten values are looked for again.
     plain_size: usize,
+    /// For a repair to another datacenter, how many are left of the operations that it began with.
+    /// If it followed the end of a busy log, it would send every live write once more.
+    left_count: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,6 +83,7 @@ impl Sending {
             ops_count: 0,
             ops_size: 0,
             plain_size: 0,
+            left_count: None,
         }
     }
 
@@ -148,7 +152,17 @@ impl Sending {
             return true;
         }
         let budget = budget.min(cx.config.coordination.page_size);
-        let page = self.next_page(cx, budget);
+        if self.sent_count == 0 && !self.is_standing() && !cx.topology.is_near(self.peer) {
+            self.left_count = Some(self.cursor.missing_count(cx));
+        }
+        let mut page = self.next_page(cx, budget);
+        if let Some(left_count) = &mut self.left_count {
+            *left_count = left_count.saturating_sub(ops_count(&page.parts));
+            if *left_count == 0 && page.end == PageEnd::Mark {
+                marks::hit!(repair_ended_before_log);
+                page.end = PageEnd::Log;
+            }
+        }
         if page.end == PageEnd::Log {
             self.stage = Stage::Level;
         }
@@ -180,7 +194,7 @@ impl Sending {
     }
 
     fn count(&mut self, parts: &Parts, size: usize) {
-        self.ops_count += parts.iter().map(|part| part.ops.len() as u64).sum::<u64>();
+        self.ops_count += ops_count(parts);
         self.ops_size += size as u64;
         if self.ops_count > AVERAGED_COUNT {
             self.ops_count /= 2;
@@ -268,4 +282,9 @@ impl Sending {
             self.expect_credit(now);
         }
     }
+}
+
+#[inline]
+fn ops_count(parts: &Parts) -> u64 {
+    parts.iter().map(|part| part.ops.len() as u64).sum()
 }
