@@ -220,16 +220,16 @@ fn proposals_in_pieces_cross_links_that_lose_and_repeat() {
 fn a_promise_from_before_a_rank_opens_no_term() {
     marks::check!(promise_predates_rank);
     let faults = vec!["amnesia", "primary", "slow"];
-    let drawn = profile("lost_disks").setup(12);
+    let drawn = profile("lost_disks").setup(22);
     let setup = Setup { shards: 4, datacenters: vec![3], faults, ..drawn };
-    pass_plan("lost_disks", &Plan::draw(12, setup));
+    pass_plan("lost_disks", &Plan::draw(22, setup));
 }
 
 /// The write ran twice: as its sender repeated it, and as the former primary passed it on.
 #[test]
 fn a_fenced_write_that_has_waited_is_not_passed_on_to_the_next_primary() {
     marks::check!(fenced_write_sent_back);
-    pass("mixed", 31_000_462);
+    pass("mixed", 36_000_002);
 }
 
 /// The follower said that it had applied the proposal, dropped it, and came back without it.
@@ -294,7 +294,7 @@ fn the_feed_brings_back_the_keys_that_live_again_when_the_time_is_set_back() {
 fn an_archiver_on_a_detour_still_takes_a_new_base() {
     marks::check!(detour_ended_by_break);
     let faults = vec!["amnesia", "cut", "crash"];
-    let drawn = profile("backups").setup(510);
+    let drawn = profile("backups").setup(166);
     let setup = Setup { shards: 4, datacenters: vec![1, 1], faults, ..drawn };
-    pass_plan("backups", &Plan::draw(510, setup));
+    pass_plan("backups", &Plan::draw(166, setup));
 }
