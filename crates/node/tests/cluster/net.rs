@@ -589,7 +589,9 @@ impl Net {
         let store = self.nodes.get_mut(&node).unwrap().store_mut();
         store.undecided(shard).ranges(Proposal::Held).flat_map(EntryRange::ids).any(|entry| {
             let dot = Dot::new(Actor::from_bits(entry.actor), entry.counter);
-            let cell = self.ops_by_dot[&(ShardId(shard), dot)].cell.borrow();
+            // A primary that has restarted also holds proposals that never left it.
+            let Some(op) = self.ops_by_dot.get(&(ShardId(shard), dot)) else { return false };
+            let cell = op.cell.borrow();
             cell.key.key == key.as_bytes() && cell.column[1..] == *member
         })
     }
