@@ -160,7 +160,7 @@ fn a_log_over_its_limit_is_not_kept_for_an_owner_that_is_down() {
     let value = |round: usize| round.to_string().repeat(10_000);
     (0..50).for_each(|round| assert!(client.set("kept", &value(round))));
     for node in [1, 2] {
-        cluster.wait_for_log(node, "node 3 is down, and the log is larger");
+        cluster.wait_for_log(node, "node 3 is down or far behind, and the log is larger");
     }
 
     cluster.start_node(3);

@@ -56,7 +56,10 @@ fn a_returning_datacenter_fetches_the_difference_once() {
         (2..=4).for_each(|node| cluster.kill(node));
         write(&cluster, KEYS_COUNT * changed_percent / 100, &mut noise);
         for node in 2..=4 {
-            cluster.wait_for_log(1, &format!("node {node} is down, and the log is larger"));
+            cluster.wait_for_log(
+                1,
+                &format!("node {node} is down or far behind, and the log is larger"),
+            );
         }
         // That may have been said in the midst of the writes. The next round drops the others.
         sleep(Duration::from_millis(2 * node::Config::EXCHANGE_INTERVAL_MS));
