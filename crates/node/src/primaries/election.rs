@@ -64,7 +64,12 @@ impl Primaries {
             state.assert_consistent(me);
         }
         request_votes(cx, count, &shards);
-        self.next_reminder = cx.now.plus(ANSWERS_TIMEOUT_MS);
+        // This request does not name the shards that are catching up, so it is no reminder of them.
+        if self.is_opening_any() {
+            marks::hit!(stood_while_opening);
+        } else {
+            self.next_reminder = cx.now.plus(ANSWERS_TIMEOUT_MS);
+        }
         self.count_votes(cx, &shards);
     }
 
@@ -142,6 +147,10 @@ impl Primaries {
             }
         }
         won.iter().for_each(|(count, shards)| request_votes(cx, *count, shards));
+    }
+
+    fn is_opening_any(&self) -> bool {
+        self.own().any(|(_, state)| matches!(state.role, Role::CatchingUp { .. }))
     }
 
     /// Ends the elections that have timed out. A winner that has too much to fetch gives way.
@@ -342,7 +351,7 @@ impl Primaries {
         self.version += 1;
         self.counts.won += 1;
         // The shards that are still catching up need the longer timeout as much as this one did.
-        if !self.own().any(|(_, state)| matches!(state.role, Role::CatchingUp { .. })) {
+        if !self.is_opening_any() {
             self.slow_elections_count = 0;
         }
         self.schedule_now();
