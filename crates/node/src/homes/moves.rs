@@ -19,6 +19,10 @@ use crate::timing::UNANSWERED_MS;
 const TRY_EVERY_MS: u64 = 10;
 const READ_AGAIN_MS: u64 = 100;
 
+/// A failed read is repeated only while fewer are open. Reads time out when the owners are
+/// overloaded, and asking for all shards again would keep them so.
+const REPEATED_COUNT_MAX: usize = 8;
+
 /// The levels at which a new home reads, the best first. Only a forced change takes the last three.
 const LEVELS: [Level; 5] =
     [Level::All, Level::EachQuorum, Level::Quorum, Level::LocalQuorum, Level::LocalOne];
@@ -63,6 +67,7 @@ enum Stage {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Read {
+    First,
     Due(Instant),
     /// Due, after a read of all owners has failed. One that responds may still never answer: cut
     /// off from its primary, it withholds every shard in which it holds a proposal.
@@ -197,9 +202,9 @@ impl Moves {
                 }
                 Stage::Reading(left)
             }
-            (Some(MoveStep::Stopped), _) if have_all_stopped => Stage::Reading(
-                cx.replicas.shards().map(|shard| (shard, Read::Due(cx.now))).collect(),
-            ),
+            (Some(MoveStep::Stopped), _) if have_all_stopped => {
+                Stage::Reading(cx.replicas.shards().map(|shard| (shard, Read::First)).collect())
+            }
             (_, stage) => stage,
         }
     }
@@ -209,6 +214,7 @@ impl Moves {
         let is_forced = record.choice.is_forced;
         let has_caught_up = |node| record.steps.get(&node) == Some(&MoveStep::CaughtUp);
         left.retain(|shard, _| cx.serves(*shard));
+        let mut open_count = left.values().filter(|read| matches!(read, Read::Begun(..))).count();
         for (shard, read) in left {
             let levels = if is_forced {
                 &LEVELS[..]
@@ -225,12 +231,17 @@ impl Moves {
             };
             let is_met = |level: &&Level| Requirement::new(**level, &owners).can_be_met(answers);
             let (due, may_ask_all) = match *read {
+                Read::First => (cx.now, true),
+                Read::Begun(..) => continue,
+                _ if open_count >= REPEATED_COUNT_MAX => {
+                    marks::hit!(new_home_defers_repeated_read);
+                    continue;
+                }
                 Read::Due(due) => (due, true),
                 Read::DueAtQuorum(due) => {
                     marks::hit!(new_home_falls_back_to_quorum);
                     (due, false)
                 }
-                Read::Begun(..) => continue,
             };
             let mut levels = levels.iter().filter(|level| may_ask_all || **level != Level::All);
             if due <= cx.now
@@ -238,6 +249,7 @@ impl Moves {
             {
                 let id = cx.new_request();
                 *read = Read::Begun(id, *level);
+                open_count += 1;
                 cx.then(Next::FetchShard { id, shard: *shard, level: *level });
             }
         }

@@ -254,6 +254,16 @@ fn repairs_beside_snapshots_do_not_keep_a_busy_link_full() {
     pass("mixed", 37_001_913);
 }
 
+/// Slow nodes never got out of their overload. A new home asked for all shards again whenever its
+/// reads timed out, and a winner that stood for further shards fell silent in those that it had won.
+#[test]
+#[ignore = "runs in CI"]
+fn repeated_reads_and_elections_do_not_keep_slow_nodes_overloaded() {
+    marks::check!(new_home_defers_repeated_read);
+    marks::check!(stood_while_opening);
+    pass("mixed", 40_000_722);
+}
+
 #[test]
 fn a_reset_that_is_undone_out_of_order_is_counted() {
     marks::check!(increment_overtook_its_race);
