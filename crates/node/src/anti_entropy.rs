@@ -124,7 +124,7 @@ impl AntiEntropy {
     ) -> Option<Fetched> {
         let (Fetch { peer, shard, request, .. }, time) = (fetch, cx.time());
         if cx.replicas.get_mut(shard)?.take_horizon(&mut cx.store, time, horizon).is_err() {
-            return Some(Fetched::Failed);
+            return Some(Fetched::Missing);
         }
         cx.unstable.insert(shard);
         cx.emit(Effect::Applied { shard });
@@ -150,7 +150,7 @@ impl AntiEntropy {
         };
         cx.emit(Effect::Missing { fetch, dots, delay_ms });
         // The exchange goes on to the next shard meanwhile.
-        (request == UNAWAITED).then_some(Fetched::Failed)
+        (request == UNAWAITED).then_some(Fetched::Missing)
     }
 
     /// Takes the response to a fetch. Returns how far it got; `None` if the replica is gone, or

@@ -39,7 +39,7 @@ pub(crate) enum Fetched {
     /// Everything that the peer had is applied here.
     Completely { was_empty: bool },
     /// Some of it is not here.
-    Failed,
+    Missing,
     /// The peer offers a snapshot instead.
     SnapshotNeeded,
 }

@@ -258,7 +258,7 @@ impl Coordinator {
                 self.calls.note_latency(peer, request, cx.steady_time());
                 self.owner_answered(cx, peer, request);
             }
-            Fetched::Failed => self.calls.request_from_reserve(cx, request),
+            Fetched::Missing => self.calls.request_from_reserve(cx, request),
             Fetched::SnapshotNeeded => self.read_elsewhere(cx, request),
         }
     }

@@ -140,7 +140,7 @@ impl Awaited {
             let (fetched, count) = if has_all {
                 (Fetched::Completely { was_empty: false }, self.dots.dot_count())
             } else {
-                (Fetched::Failed, 0)
+                (Fetched::Missing, 0)
             };
             cx.emit(Effect::Fetched { fetch, fetched, count });
         } else if has_all {
