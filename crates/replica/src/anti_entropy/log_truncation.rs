@@ -140,14 +140,17 @@ impl Replica {
     /// Whether the log has every applied operation that may be concurrent with a new one of
     /// `minter`: its node had all others before it minted what is still missing here.
     pub(crate) fn logs_all_concurrent_with(&self, minter: Actor) -> bool {
-        let Some(covered) = self.covered_reports.get(&minter.node()) else { return false };
         // An earlier incarnation, or a fallback replica, did not make the report.
-        let actors = covered.clock.iter().map(|(actor, _)| actor);
-        let is_reporter = actors.filter(|actor| actor.node() == minter.node()).eq([minter]);
+        let is_reporter = self.covered_reports.get(&minter.node()).is_some_and(|covered| {
+            let actors = covered.clock.iter().map(|(actor, _)| actor);
+            actors.filter(|actor| actor.node() == minter.node()).eq([minter])
+        });
+        // Without its report, a log that was never truncated is still whole.
         let had_truncated = |(actor, _): (Actor, _)| {
-            self.state.floor(actor) <= self.covered_base(minter.node(), actor)
+            let had = if is_reporter { self.covered_base(minter.node(), actor) } else { 0 };
+            self.state.floor(actor) <= had
         };
-        is_reporter && self.state.applied.iter().all(had_truncated)
+        self.state.applied.iter().all(had_truncated)
     }
 
     /// Ends the replay of the log. A truncation is durable at once, but its floor only with the
