@@ -125,6 +125,8 @@ pub(crate) struct Counts {
     pub(crate) written: u64,
     /// Requests of peers that were dropped, because they had timed out in the queue.
     pub(crate) late_count: u64,
+    /// Changes of a member's liveness that this node has heard from another member.
+    pub(crate) rumours_count: u64,
     /// Calls that have waited for rows to be read from disk.
     pub(crate) disk_waits: u64,
     /// Incarnations begun since startup because peers knew more of the previous one than this node.

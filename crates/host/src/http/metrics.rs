@@ -153,6 +153,9 @@ families! { |it|
         => it.by_keyspace(|one| one.taken_twice_count);
     Counter "starling_late_requests" "Requests of peers dropped because they had already timed out."
         => count(it.status.late_count);
+    Counter "starling_gossip_rumours"
+        "Changes of a member's liveness that this node has heard from another member."
+        => count(it.status.rumours_count);
     Counter "starling_incarnations_begun"
         "Incarnations begun since startup because peers knew of writes that this node had lost."
         => count(it.status.incarnations_begun);

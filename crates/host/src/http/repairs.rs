@@ -1,7 +1,7 @@
 //! The HTTP endpoints that start and describe repairs.
 
 use causality::Instant;
-use http::documents::node::{AcceptedLosses, Progress, Repair, Repairs, State};
+use http::documents::node::{AcceptedLosses, Descent, Progress, Repair, Repairs, State};
 use http::{Problem, Response};
 use node::{AcceptError, RepairError};
 use sorted::VecSet;
@@ -59,7 +59,12 @@ pub(crate) fn get(shared: &Shared, id: u64) -> Response {
 pub(crate) fn list(shared: &Shared) -> Response {
     let (node, now) = (shared.node.borrow(), shared.platform.now());
     let repairs = node.repairs().map(|repair| describe(shared, &repair, now)).collect();
-    Response::json(200, &Repairs { repairs })
+    let last_descent = node.last_descent().map(|it| Descent {
+        shard: it.shard,
+        peer: it.peer.0,
+        leaves: it.leaves.clone(),
+    });
+    Response::json(200, &Repairs { repairs, last_descent })
 }
 
 fn describe(shared: &Shared, repair: &node::Repair, now: Instant) -> Repair {

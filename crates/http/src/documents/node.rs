@@ -60,6 +60,18 @@ pub struct KeyspaceDefaults {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Repairs {
     pub repairs: Vec<Repair>,
+    /// Where the last Merkle comparison that found lost rows has found them.
+    pub last_descent: Option<Descent>,
+}
+
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Descent {
+    pub shard: u16,
+    /// The other replica.
+    pub peer: u32,
+    /// The first leaves that differed. Each hexadecimal digit names a child, from the root down.
+    pub leaves: Vec<String>,
 }
 
 /// The progress and results of a repair.

@@ -27,7 +27,7 @@ use crate::notice::Notice;
 use full_repair::Repairs;
 use rate_limit::RateLimit;
 use rebuilding::Rebuilding;
-use report::VerificationCounts;
+use report::{Descent, VerificationCounts};
 use schedule::Schedule;
 
 /// The state of verification at this node.
@@ -39,6 +39,7 @@ pub(crate) struct Verification {
     open: VecMap<u16, Check>,
     rate_limit: RateLimit,
     pub(crate) counts: VerificationCounts,
+    pub(crate) last_descent: Option<Descent>,
     rebuilding: Rebuilding,
     /// Notices for the operator, not yet in the outbox.
     notices: Vec<Notice>,

@@ -72,13 +72,21 @@ fn publish_value(cx: &mut Context, key: &str, value: &[u8]) {
 }
 
 pub(crate) fn gossip_event(cx: &mut Context, event: gossip::Event) {
+    let teller = match &event {
+        gossip::Event::Received(message) => Some(message.sender.node),
+        _ => None,
+    };
     let mut outputs = Vec::new();
     cx.membership.gossip.handle(gossip::Millis(cx.now.0), event, &mut outputs);
     for output in outputs {
         match output {
             Output::Send { to, message } => cx.send(to, ControlMessage::Rumours(message).into()),
             Output::IdentityTaken { seen } => restart_above(cx, seen),
-            Output::LivenessChanged { .. } | Output::ValueChanged { .. } => {}
+            Output::LivenessChanged { identity, .. } => {
+                let is_rumour = teller.is_some_and(|teller| teller != identity.node);
+                cx.counts.rumours_count += u64::from(is_rumour);
+            }
+            Output::ValueChanged { .. } => {}
         }
     }
 }

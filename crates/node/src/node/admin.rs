@@ -308,6 +308,24 @@ impl Node<dyn Store> {
         self.anti_entropy.verification.repairs()
     }
 
+    /// Where the last comparison that found lost rows has found them.
+    #[must_use]
+    pub const fn last_descent(&self) -> Option<&crate::Descent> {
+        self.anti_entropy.verification.last_descent.as_ref()
+    }
+
+    /// Drops the rows of a key as a faulty disk would: the clock still has their writes, so only a
+    /// Merkle comparison finds them. Returns false, and drops nothing, while writes are under way.
+    pub fn lose_key(&mut self, key: cells::KeyAddress<'_>) -> bool {
+        let shard = self.cx.topology.shard_of(key.key);
+        let is_busy = self.coordinator.is_in_transaction();
+        match self.cx.replicas.get_mut(shard) {
+            Some(replica) if is_busy || replica.has_undecided() => false,
+            Some(replica) => replica.lose_key(&mut self.cx.store, key).is_ok(),
+            None => true,
+        }
+    }
+
     /// Returns the status of verification for this node's shards.
     #[must_use]
     pub fn verification(&self) -> VerificationStatus {

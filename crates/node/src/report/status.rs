@@ -64,6 +64,8 @@ pub struct Status {
     pub primary_count: usize,
     /// Requests of peers that were dropped, because they had timed out in the queue.
     pub late_count: u64,
+    /// Changes of a member's liveness that this node has heard from another member.
+    pub rumours_count: u64,
     /// Incarnations begun since startup because peers knew more of the previous one than this node.
     pub incarnations_begun: u64,
     /// Calls that have waited for rows to be read from disk.
@@ -127,6 +129,7 @@ impl Node<dyn Store> {
             primaries: self.coordinator.primaries.counts,
             primary_count: self.coordinator.primaries.primary_count(),
             late_count: self.cx.counts.late_count,
+            rumours_count: self.cx.counts.rumours_count,
             incarnations_begun: self.cx.counts.incarnations_begun,
             disk_waits: self.cx.counts.disk_waits,
             repairs: self.anti_entropy.repairs.counts,

@@ -118,6 +118,29 @@ pub(crate) fn gone_digest(address: CellAddress<'_>, gone: &Dots) -> u128 {
 }
 
 impl Replica {
+    /// Drops the live versions of a key. As after a failed checksum, the replica then knows that it
+    /// has lost rows, but not which. It reads the whole shard, and is for demonstrations.
+    ///
+    /// # Errors
+    /// A row is malformed or the store failed.
+    pub fn lose_key(
+        &mut self,
+        store: &mut dyn Store,
+        key: KeyAddress<'_>,
+    ) -> Result<(), ReplicaError> {
+        let mut lost = Vec::new();
+        self.for_each_cell(store, &mut |address, cell| {
+            if address.key == key {
+                let owned = || cells::OwnedCellAddress::from(address);
+                lost.extend(cell.live.iter().map(|version| (owned(), version.dot)));
+            }
+        })?;
+        self.state.has_losses |= !lost.is_empty();
+        lost.iter().try_for_each(|(address, dot)| {
+            self.update_cell(store, address.borrow(), |_, cell| _ = cell.take(*dot))
+        })
+    }
+
     /// Reads a cell, lets `change` alter it, and writes it back.
     pub(crate) fn update_cell(
         &mut self,

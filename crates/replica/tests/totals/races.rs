@@ -145,6 +145,31 @@ fn a_lost_row_resets_nothing(mutation: Option<Mutation>) -> bool {
     other.value() == 7
 }
 
+/// A remote owner's first report may take many seconds.
+fn a_lost_row_resets_nothing_before_any_report(mutation: Option<Mutation>) -> bool {
+    let [mut adder, mut other] = [1, 2].map(Side::new);
+    other.replica.mutate(mutation);
+    adder.add(5);
+    other.follow(&mut adder);
+    let cell = CellAddress { key: KEY, column: &[Family::Register as u8] };
+    other.replica.lose_unnoticed(&mut other.store, cell, Dot::new(adder.replica.actor(), 1));
+    adder.add(2);
+    other.follow(&mut adder);
+    other.value() == 7
+}
+
+/// It knows of the loss, so not even a truncated log makes the absence count.
+#[test]
+fn a_key_that_was_lost_on_purpose_resets_nothing() {
+    let [mut adder, mut other] = sides(None);
+    other.add(1);
+    other.truncate();
+    other.replica.lose_key(&mut other.store, KEY).unwrap();
+    adder.add(2);
+    other.follow(&mut adder);
+    assert_eq!(other.value(), 7);
+}
+
 fn a_floor_that_a_delete_has_not_seen_goes_too(mutation: Option<Mutation>) -> bool {
     let [mut adder, mut resetter] = race(Reset::Removal, mutation);
     adder.follow(&mut resetter);
@@ -161,13 +186,14 @@ fn a_floor_that_a_delete_has_not_seen_goes_too(mutation: Option<Mutation>) -> bo
 
 type Scene = fn(Option<Mutation>) -> bool;
 
-const SCENES: [(Scene, Mutation); 7] = [
+const SCENES: [(Scene, Mutation); 8] = [
     (the_adder_finds_the_race, Mutation::ClearUnchecked),
     (the_resetter_finds_the_race, Mutation::IncrementUnchecked),
     (a_removal_needs_no_log_at_the_adder, Mutation::TotalsIgnored),
     (an_increment_needs_no_log_at_the_resetter, Mutation::AbsenceIsNoEvidence),
     (an_increment_stays_logged_until_a_concurrent_clear_is_here, Mutation::PrunedWhenAllHaveIt),
     (a_lost_row_resets_nothing, Mutation::AbsenceIsEvidence),
+    (a_lost_row_resets_nothing_before_any_report, Mutation::AbsenceIsEvidence),
     (a_floor_that_a_delete_has_not_seen_goes_too, Mutation::SpentKept),
 ];
 

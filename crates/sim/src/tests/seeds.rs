@@ -255,7 +255,7 @@ fn repairs_beside_snapshots_do_not_keep_a_busy_link_full() {
 }
 
 /// Slow nodes never got out of their overload. A new home asked for all shards again whenever its
-/// reads timed out, and a winner that stood for further shards fell silent in those that it had won.
+/// reads timed out, and a winner that stood for further shards fell silent in those it had won.
 #[test]
 #[ignore = "runs in CI"]
 fn repeated_reads_and_elections_do_not_keep_slow_nodes_overloaded() {

@@ -8,6 +8,7 @@ use merkle::{HashRange, WalkResponse};
 use wire::shard::{CellsRequest, Comparison, Detail};
 use wire::{Message, RequestId, ShardId};
 
+use super::report::Descent;
 use super::schedule::Pair;
 use super::{Check, CheckState, Step, Verdict, Verification};
 use crate::anti_entropy::Rpc;
@@ -316,7 +317,10 @@ impl Verification {
         if ranges.is_empty() {
             self.compare_again(cx, shard);
         } else {
+            // Trees with operations in flight differ although nothing is lost.
+            let descent = (!check.is_moving).then(|| Descent::new(shard, rpc.peer, &ranges));
             check.step = Step::List { ranges, after: None };
+            self.last_descent = descent.or(self.last_descent.take());
         }
     }
 

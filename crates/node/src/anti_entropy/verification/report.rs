@@ -1,10 +1,38 @@
 //! The counters and status of verification.
 
-use causality::Instant;
+use causality::{Instant, NodeId};
+use merkle::HashRange;
 use replica::Condition;
 
 use super::Verification;
 use crate::context::Context;
+
+/// The most leaves that a [`Descent`] names.
+const LEAVES_COUNT_MAX: usize = 64;
+
+/// Where the hash trees of two replicas with equal clocks have differed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Descent {
+    /// The shard.
+    pub shard: u16,
+    /// The other replica.
+    pub peer: NodeId,
+    /// The way from the root to each of the first leaves that differed: a hexadecimal digit names
+    /// the child on each level.
+    pub leaves: Vec<String>,
+}
+
+impl Descent {
+    pub(super) fn new(shard: u16, peer: NodeId, ranges: &[HashRange]) -> Self {
+        let aligned_bits = |it: &HashRange| it.first.trailing_zeros().min(it.last.trailing_ones());
+        let least_bits = ranges.iter().map(aligned_bits).min().unwrap_or(u64::BITS);
+        let depth = (u64::BITS - least_bits).div_ceil(4).max(1);
+        let shift = u64::BITS - 4 * depth;
+        let leaves = ranges.iter().flat_map(|it| it.first >> shift..=it.last >> shift);
+        let name = |leaf| format!("{leaf:0width$x}", width = depth as usize);
+        Self { shard, peer, leaves: leaves.take(LEAVES_COUNT_MAX).map(name).collect() }
+    }
+}
 
 /// Statistics of verification since the node started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
