@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
 
+use causality::Instant;
 use http::documents::cluster;
 use http::float;
 use node::Histogram;
@@ -24,7 +25,7 @@ const MINUTES_COUNT: usize = 1440;
 const SECONDS_PER_MINUTE: usize = 60;
 
 /// The names of a sample's values, in order.
-const SERIES: [&str; 14] = [
+const SERIES: [&str; 16] = [
     "convergence_p50_ms",
     "convergence_p95_ms",
     "convergence_p99_ms",
@@ -39,6 +40,8 @@ const SERIES: [&str; 14] = [
     "errors_per_s",
     "request_p50_ms",
     "request_p99_ms",
+    "cpu_cores",
+    "resident_bytes",
 ];
 
 /// The window of the convergence quantiles, in seconds. A single second may have few writes.
@@ -68,6 +71,8 @@ struct Rings {
     waiting: Vec<Sample>,
     /// The counts of minted and delivered operations at the last sample.
     totals: Option<[u64; 2]>,
+    /// When that was taken, and the processor time until then in milliseconds.
+    cpu: Option<(Instant, u64)>,
     /// The convergence times of all nodes' writes, and of this node's.
     window: Window,
     own_window: Window,
@@ -168,6 +173,13 @@ impl Rings {
         let behind = reports.iter().filter_map(|peer| peer.behind_ms).max();
         let millis = |part: f64| recent.quantile(part).map(|micros| float(micros) / 1000.0);
         let load = shared.requests.cluster_rate().load();
+        let (_, usage) = shared.platform.process();
+        let cpu = usage.map(|it| (shared.platform.now(), it.user_ms + it.system_ms));
+        let cores = |(then, used_then_ms): (Instant, u64)| {
+            let (now, used_ms) = cpu?;
+            Some(float(used_ms.saturating_sub(used_then_ms)) / float(now.since(then).max(1)))
+        };
+        let cores = std::mem::replace(&mut self.cpu, cpu).and_then(cores);
         self.push(Sample {
             at_ms: shared.platform.wall().0,
             numbers: [
@@ -185,6 +197,8 @@ impl Rings {
                 Some(load.errors_per_s),
                 load.p50_ms,
                 load.p99_ms,
+                cores,
+                usage.map(|it| float(it.resident_size)),
             ],
         });
     }
