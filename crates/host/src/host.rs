@@ -104,7 +104,7 @@ impl Host {
         });
         shared.limit_history();
         let clients = Clients::new(Rc::clone(&shared), view);
-        Ok(Self { http: Rc::new(Http::new(&shared)), shared, clients })
+        Ok(Self { http: Rc::new(Http::new(&shared, &clients)), shared, clients })
     }
 
     /// Runs turn after turn, and the tasks in the background. It ends only when the store fails.

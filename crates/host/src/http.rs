@@ -6,6 +6,7 @@
 mod access;
 mod background_tasks;
 mod changes;
+mod commands;
 pub(crate) mod connection;
 mod dispatch;
 mod event_stream;
@@ -21,6 +22,7 @@ use std::rc::Rc;
 
 use http::OriginPolicy;
 
+use crate::clients::Clients;
 use crate::shared::Shared;
 use history::History;
 use port::{HttpOptions, HttpPort};
@@ -31,12 +33,13 @@ const BODY_SIZE_MAX: usize = 32 << 20;
 /// The HTTP server of one node.
 pub(crate) struct Http {
     shared: Rc<Shared>,
+    clients: Rc<Clients>,
     history: Rc<History>,
     pub(crate) port: HttpPort,
 }
 
 impl Http {
-    pub(crate) fn new(shared: &Rc<Shared>) -> Self {
+    pub(crate) fn new(shared: &Rc<Shared>, clients: &Rc<Clients>) -> Self {
         let config = &shared.config;
         let options = HttpOptions {
             origins: OriginPolicy {
@@ -49,7 +52,12 @@ impl Http {
             body_size_max: config.request_size_max.min(BODY_SIZE_MAX),
         };
         let port = HttpPort::new(Rc::clone(&shared.platform), Rc::clone(&shared.memory), options);
-        Self { shared: Rc::clone(shared), history: Rc::default(), port }
+        Self {
+            shared: Rc::clone(shared),
+            clients: Rc::clone(clients),
+            history: Rc::default(),
+            port,
+        }
     }
 
     /// Starts sampling the history.

@@ -21,6 +21,7 @@ mod host;
 mod http;
 mod metadata;
 mod mutation;
+mod pipe;
 pub mod platform;
 mod problems;
 mod requests;
@@ -46,6 +47,7 @@ pub use host::Host;
 pub use metadata::passwords::hash_password;
 #[cfg(feature = "mutation")]
 pub use mutation::Mutation;
+pub use pipe::Pipe;
 pub use problems::symptoms::span;
 pub use throttle::Throttle;
 pub use turns::inbox::Inbox;

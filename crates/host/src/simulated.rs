@@ -1,8 +1,6 @@
 //! A platform in virtual time, for the simulator and for tests. Time moves only when it is told to,
 //! tasks run only in [`SimPlatform::run`], and all choices come from a seed.
 
-mod stream;
-
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -19,7 +17,6 @@ use redis::ProcessUsage;
 
 use crate::platform::{Platform, Task};
 use crate::signal::Signal;
-pub use stream::SimStream;
 
 /// The tasks that were woken. A waker must be fit for other threads, although there are none.
 type Woken = Arc<Mutex<BTreeSet<u64>>>;

@@ -82,6 +82,8 @@ pub const SLOPPY_HEADER: &str = "Starling-Sloppy";
 /// A request that the node's driver answers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Query {
+    /// The replies to some Redis commands, which are encoded.
+    Commands(Vec<u8>),
     /// The liveness probe.
     Live,
     /// The readiness probe.

@@ -111,6 +111,8 @@ problems! {
         "Send the body with its length, or chunked.";
     BUSY = "busy", 503, "The node is overloaded",
         "Nothing was written. Try again after the time in Retry-After.";
+    UNFINISHED = "unfinished", 503, "Not all commands were answered",
+        "Some of them may have been executed. Those that take long need a Redis client.";
     NOT_ENOUGH_REPLICAS = "not-enough-replicas", 503, "Too few replicas answered in time",
         "A write may still take effect: a retried addition, push or pop counts twice unless it has \
          an Idempotency-Key. Use a lower consistency level, or try again when more replicas are \
@@ -152,6 +154,12 @@ impl Problem {
     #[must_use]
     pub fn no_such_node() -> Self {
         Self::new(NOT_FOUND, "no member has this id")
+    }
+
+    /// Not all Redis commands were answered.
+    #[must_use]
+    pub fn unfinished(detail: &str) -> Self {
+        Self::new(UNFINISHED, detail)
     }
 
     /// The node is overloaded.
@@ -217,6 +225,12 @@ impl Problem {
     #[must_use]
     pub fn bad_parameter(detail: &str) -> Self {
         Self::new(BAD_PARAMETER, detail)
+    }
+
+    /// The body is invalid.
+    #[must_use]
+    pub fn bad_body(detail: &str) -> Self {
+        Self::new(BAD_BODY, detail)
     }
 
     /// No repair has this number.

@@ -5,6 +5,7 @@ mod body;
 mod bounded;
 pub(crate) mod changes;
 mod collections;
+mod commands;
 pub(crate) mod conflicts;
 mod dashboard;
 pub(crate) mod data;
@@ -29,6 +30,7 @@ pub(crate) const TABLES: &[&[Route]] = &[
     keys::ROUTES,
     conflicts::ROUTES,
     batch::ROUTES,
+    commands::ROUTES,
     changes::ROUTES,
     operations::ROUTES,
     repairs::ROUTES,

@@ -57,6 +57,8 @@ impl Http {
             }
             // Its answer is what the user may read.
             Step::Query(Query::Changes(_)) => Ok(()),
+            // Each command is checked when it runs.
+            Step::Query(Query::Commands(_)) => Ok(()),
             // The list of conflicts reveals the key names of all users.
             Step::Query(
                 Query::Conflicts(_)

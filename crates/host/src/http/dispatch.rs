@@ -48,7 +48,7 @@ impl HttpService for Http {
         HttpAnswer::Response(match step {
             Step::Reply(response) => response,
             Step::Query(Query::Watch) => return HttpAnswer::Events(self.admitted(user)),
-            Step::Query(query) => self.answer(query, &user).await,
+            Step::Query(query) => self.answer(query, &user, client).await,
             Step::Calls { calls, pending, session } => {
                 let level = calls
                     .first()
@@ -134,8 +134,11 @@ impl Http {
         Ok(response)
     }
 
-    async fn answer(&self, query: Query, user: &str) -> Response {
+    async fn answer(&self, query: Query, user: &str, client: &HttpClient<'_>) -> Response {
         match query {
+            Query::Commands(commands) => {
+                self.run_commands(commands, user, client).await.unwrap_or_else(Problem::response)
+            }
             Query::Live => health::live(),
             Query::Ready => health::ready(&self.shared, self.port.is_closing.get()),
             Query::Serving(keyspaces) => {

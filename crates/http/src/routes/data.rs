@@ -21,7 +21,7 @@ use crate::response::Response;
 use crate::route::{Media, ResponseSpec, Route, RoutedRequest};
 use crate::{Pending, Step, text};
 
-const BYTES: Media = Media { name: "application/octet-stream", schema: None };
+pub(super) const BYTES: Media = Media { name: "application/octet-stream", schema: None };
 const DOCUMENT: Media = Media { name: "application/json", schema: Some("Value") };
 const PATH: &str = "/v1/keyspaces/{keyspace}/keys/{key}";
 

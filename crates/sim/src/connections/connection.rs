@@ -2,8 +2,8 @@
 
 use fastrand::Rng;
 use host::Host;
+use host::Pipe;
 use host::platform::Stream;
-use host::simulated::SimStream;
 use resp::{ParsedReply, Protocol, Reply, ReplyLimits, ReplyParser, Writer};
 
 use crate::world::World;
@@ -12,7 +12,7 @@ use crate::world::World;
 pub(crate) struct Connection {
     /// The machine at the other end.
     pub(crate) at: usize,
-    stream: SimStream,
+    stream: Pipe,
     input: Vec<u8>,
     parser: ReplyParser,
 }
@@ -27,7 +27,7 @@ impl World<'_> {
         if self.machines[at].is_stopping() {
             return None;
         }
-        let (stream, accepted) = SimStream::connect(self.setup.window_size);
+        let (stream, accepted) = Pipe::connect(self.setup.window_size);
         port(&self.machines[at].awake(self.now)?.host, accepted);
         let parser = ReplyParser::new(ReplyLimits::default());
         Some(Connection { at, stream, input: Vec::new(), parser })

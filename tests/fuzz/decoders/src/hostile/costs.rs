@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use host::Host;
-use host::simulated::SimStream;
+use host::Pipe;
 use peak_alloc::PeakAlloc;
 use resp::{Replies, Reply, ReplyLimits};
 use rustix::time::{ClockId, clock_gettime};
@@ -128,7 +128,7 @@ fn excess_of_form(
 }
 
 /// Sends a command, and says what it has taken if that is too much.
-fn excess(pair: &mut Pair, client: &SimStream, words: &Words) -> Option<String> {
+fn excess(pair: &mut Pair, client: &Pipe, words: &Words) -> Option<String> {
     let mut request = Vec::new();
     resp::encode_command(&mut request, words);
     PeakAlloc.reset_peak_usage();
@@ -227,7 +227,7 @@ impl Reading {
 }
 
 /// Sends commands of short words, one on each line.
-fn send_line(pair: &mut Pair, client: &SimStream, lines: &str) -> Vec<u8> {
+fn send_line(pair: &mut Pair, client: &Pipe, lines: &str) -> Vec<u8> {
     let mut request = Vec::new();
     lines
         .lines()

@@ -6,8 +6,9 @@ use std::num::NonZeroU32;
 use std::rc::Rc;
 
 use causality::{ContextKey, Incarnation, Instant, Millis, NodeId};
+use host::Pipe;
 use host::platform::{Directory, LinkState, Links, Platform as _};
-use host::simulated::{SimPlatform, SimStream};
+use host::simulated::SimPlatform;
 use host::{Host, Inbox};
 use node::{Clocks, Event, MemberConfig, MemberStatus, Micros, SavedTime};
 use redis::MemoryLimits;
@@ -69,14 +70,14 @@ impl Pair {
         pair
     }
 
-    pub(super) fn connect(&self, role: Role) -> SimStream {
-        let (client, end) = SimStream::connect(WINDOW_SIZE);
+    pub(super) fn connect(&self, role: Role) -> Pipe {
+        let (client, end) = Pipe::connect(WINDOW_SIZE);
         self.processes[role as usize].host.accept_redis(end);
         client
     }
 
     /// Sends a request, reads all that comes back, and returns its beginning.
-    pub(super) fn exchange(&mut self, client: &SimStream, request: &[u8]) -> Vec<u8> {
+    pub(super) fn exchange(&mut self, client: &Pipe, request: &[u8]) -> Vec<u8> {
         client.send(request);
         let (mut reply, mut silence_ms) = (Vec::new(), 0);
         while silence_ms < if reply.is_empty() { SILENCE_MS } else { 1 } {

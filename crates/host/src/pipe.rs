@@ -1,7 +1,9 @@
-//! A simulated connection: two byte queues between a host and a client that the simulator plays.
+//! A connection without a socket: two byte queues between a host and a client in its process. That
+//! client is the HTTP port, or the simulator.
 
-use core::net::{IpAddr, Ipv4Addr};
+use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::cell::RefCell;
+use std::future::poll_fn;
 use std::io::{self, ErrorKind};
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
@@ -10,14 +12,18 @@ use crate::platform::{Stream, Task};
 
 /// The client's end of a connection.
 #[derive(Debug)]
-pub struct SimStream(Rc<RefCell<Pipe>>);
+pub struct Pipe(Rc<RefCell<Queues>>);
 
 /// The host's end.
 #[derive(Debug)]
-struct HostEnd(Rc<RefCell<Pipe>>);
+struct HostEnd {
+    queues: Rc<RefCell<Queues>>,
+    address: IpAddr,
+    user: Option<String>,
+}
 
 #[derive(Debug, Default)]
-struct Pipe {
+struct Queues {
     to_host: Vec<u8>,
     to_client: Vec<u8>,
     /// The host cannot write while this many bytes are unread.
@@ -25,14 +31,37 @@ struct Pipe {
     has_client_left: bool,
     has_host_left: bool,
     waiting: Option<Waker>,
+    waiting_client: Option<Waker>,
 }
 
-impl SimStream {
+impl Pipe {
     /// A connection on which `window` bytes can be on their way to the client, and the host's end.
     #[must_use]
     pub fn connect(window: usize) -> (Self, Box<dyn Stream>) {
-        let pipe = Rc::new(RefCell::new(Pipe { window, ..Pipe::default() }));
-        (Self(Rc::clone(&pipe)), Box::new(HostEnd(pipe)))
+        Self::connect_as(window, Ipv4Addr::LOCALHOST.into(), None)
+    }
+
+    /// The same for a client at `address`, which has proven to be `user`.
+    pub(crate) fn connect_as(
+        window: usize,
+        address: IpAddr,
+        user: Option<String>,
+    ) -> (Self, Box<dyn Stream>) {
+        let queues = Rc::new(RefCell::new(Queues { window, ..Queues::default() }));
+        (Self(Rc::clone(&queues)), Box::new(HostEnd { queues, address, user }))
+    }
+
+    /// Waits until the host has written something, or has closed the connection.
+    pub(crate) async fn readable(&self) {
+        poll_fn(|context| {
+            let pipe = &mut *self.0.borrow_mut();
+            if pipe.has_host_left || !pipe.to_client.is_empty() {
+                return Poll::Ready(());
+            }
+            pipe.waiting_client = Some(context.waker().clone());
+            Poll::Pending
+        })
+        .await;
     }
 
     /// Hands bytes to the host.
@@ -55,14 +84,14 @@ impl SimStream {
         self.0.borrow().has_host_left
     }
 
-    fn change(&self, change: impl FnOnce(&mut Pipe)) {
+    fn change(&self, change: impl FnOnce(&mut Queues)) {
         let pipe = &mut *self.0.borrow_mut();
         change(pipe);
         pipe.waiting.take().into_iter().for_each(Waker::wake);
     }
 }
 
-impl Drop for SimStream {
+impl Drop for Pipe {
     fn drop(&mut self) {
         self.change(|pipe| pipe.has_client_left = true);
     }
@@ -70,13 +99,19 @@ impl Drop for SimStream {
 
 impl Drop for HostEnd {
     fn drop(&mut self) {
-        self.0.borrow_mut().has_host_left = true;
+        self.change(|pipe| pipe.has_host_left = true);
     }
 }
 
 impl HostEnd {
-    fn poll(&self, context: &Context<'_>, is_ready: fn(&Pipe) -> bool) -> Poll<io::Result<()>> {
-        let pipe = &mut *self.0.borrow_mut();
+    fn change(&self, change: impl FnOnce(&mut Queues)) {
+        let pipe = &mut *self.queues.borrow_mut();
+        change(pipe);
+        pipe.waiting_client.take().into_iter().for_each(Waker::wake);
+    }
+
+    fn poll(&self, context: &Context<'_>, is_ready: fn(&Queues) -> bool) -> Poll<io::Result<()>> {
+        let pipe = &mut *self.queues.borrow_mut();
         if pipe.has_client_left || is_ready(pipe) {
             return Poll::Ready(Ok(()));
         }
@@ -87,15 +122,15 @@ impl HostEnd {
 
 impl Stream for HostEnd {
     fn address(&self) -> IpAddr {
-        Ipv4Addr::LOCALHOST.into()
+        self.address
     }
 
     fn ends(&self) -> io::Result<(String, String)> {
-        Ok(("127.0.0.1:1".into(), "127.0.0.1:2".into()))
+        Ok((SocketAddr::new(self.address, 1).to_string(), "127.0.0.1:2".into()))
     }
 
     fn reject(&self, bytes: &[u8]) {
-        self.0.borrow_mut().to_client.extend_from_slice(bytes);
+        self.change(|pipe| pipe.to_client.extend_from_slice(bytes));
     }
 
     fn handshake(&self) -> Option<Task<'_, io::Result<()>>> {
@@ -103,7 +138,7 @@ impl Stream for HostEnd {
     }
 
     fn certified_user(&self) -> Option<String> {
-        None
+        self.user.clone()
     }
 
     fn poll_readable(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -115,7 +150,7 @@ impl Stream for HostEnd {
     }
 
     fn try_read_buf(&self, input: &mut Vec<u8>) -> io::Result<usize> {
-        let pipe = &mut *self.0.borrow_mut();
+        let pipe = &mut *self.queues.borrow_mut();
         if pipe.to_host.is_empty() && !pipe.has_client_left {
             return Err(ErrorKind::WouldBlock.into());
         }
@@ -125,13 +160,14 @@ impl Stream for HostEnd {
     }
 
     fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
-        let pipe = &mut *self.0.borrow_mut();
+        let pipe = &mut *self.queues.borrow_mut();
         let count = bytes.len().min(pipe.window.saturating_sub(pipe.to_client.len()));
         match count {
             _ if pipe.has_client_left => return Err(ErrorKind::BrokenPipe.into()),
             0 => return Err(ErrorKind::WouldBlock.into()),
             _ => pipe.to_client.extend_from_slice(&bytes[..count]),
         }
+        pipe.waiting_client.take().into_iter().for_each(Waker::wake);
         Ok(count)
     }
 
@@ -144,11 +180,11 @@ impl Stream for HostEnd {
     }
 
     fn is_abandoned(&self) -> bool {
-        self.0.borrow().has_client_left
+        self.queues.borrow().has_client_left
     }
 
     fn shut_down(&self) -> io::Result<()> {
-        self.0.borrow_mut().has_host_left = true;
+        self.change(|pipe| pipe.has_host_left = true);
         Ok(())
     }
 }
