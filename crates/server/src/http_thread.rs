@@ -25,7 +25,10 @@ pub fn start_http_thread<S: HttpService>(
 ) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     listener.set_nonblocking(true)?;
-    let listener = runtime.block_on(async { TcpListener::from_std(listener) })?;
+    let listener = {
+        let _in_runtime = runtime.enter();
+        TcpListener::from_std(listener)?
+    };
     let count_max = Connections::claim_for(0).http;
     let accept = async move || {
         let service = Rc::new(open(system::platform(), count_max));

@@ -12,6 +12,7 @@ mod net;
 mod peers;
 mod restore;
 mod serve;
+pub mod simulated;
 mod system;
 pub mod tls;
 

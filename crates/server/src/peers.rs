@@ -9,11 +9,10 @@
 
 mod backoff;
 mod credentials;
-mod cuts;
 mod handshake;
 mod heartbeats;
 mod link;
-mod send_queue;
+pub(crate) mod send_queue;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -28,7 +27,7 @@ use host::platform::{LinkState, Links};
 use host::{EvictableConnections, Inbox};
 use node::{Event, MemberStatus};
 use socket2::{SockRef, TcpKeepalive};
-use sorted::VecMap;
+use sorted::{VecMap, VecSet};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
 use tokio::task::spawn_local;
@@ -38,6 +37,7 @@ use wire::{Message, Reason};
 
 use crate::net;
 use crate::net::socket::Socket;
+use crate::simulated::{Faults, Layer, LinkSpeed};
 use crate::tls::Tls;
 use backoff::Backoff;
 use config::{Address, Config, Secrets};
@@ -66,7 +66,9 @@ pub(crate) struct Peers {
     inbox: Rc<Inbox>,
 
     /// The simulated delay of messages to other datacenters.
-    far_delay: Duration,
+    far_latency_ms: u64,
+    /// The layers of repair that are paused for a demonstration.
+    paused: RefCell<VecSet<Layer>>,
     datacenter: String,
     queue_size_max: usize,
     known: RefCell<VecMap<NodeId, Peer>>,
@@ -115,7 +117,8 @@ impl Peers {
             me: config.me,
             inbox,
 
-            far_delay: Duration::from_millis(config.simulated_latency_ms),
+            far_latency_ms: config.simulated_latency_ms,
+            paused: RefCell::default(),
             datacenter: own.datacenter.clone(),
             queue_size_max: config.peer_queue_size_max,
             known: RefCell::default(),
@@ -137,15 +140,26 @@ impl Peers {
     }
 
     /// Spawns the tasks that dial and accept peers.
-    pub(crate) fn start(self: &Rc<Self>, config: &Config, listener: TcpListener) {
+    pub(crate) fn start(self: &Rc<Self>, listener: TcpListener) {
         self.dial_all();
         if let Err(error) = self.heartbeats.watch_this_thread() {
             warn!(event = "no_heartbeat_thread", "a long command may cause an election: {error}");
         }
-        if let Some(path) = config.simulated_cuts.clone() {
-            spawn_local(cuts::watch(path, Rc::clone(self)));
-        }
         spawn_local(Rc::clone(self).listen(listener));
+    }
+
+    /// Simulates these faults from now on, and no others.
+    pub(crate) fn simulate(&self, faults: Faults) {
+        for link in self.links() {
+            let slow = faults.slow.get(&link.peer.0).copied();
+            link.set_speed(slow.unwrap_or_else(|| self.usual_speed(link.is_far.get())));
+            link.set_cut(faults.cut.contains(&link.peer.0));
+        }
+        self.paused.replace(faults.paused);
+    }
+
+    const fn usual_speed(&self, is_far: bool) -> LinkSpeed {
+        LinkSpeed { latency_ms: if is_far { self.far_latency_ms } else { 0 }, bytes_per_second: 0 }
     }
 
     /// Replaces the secrets, also for the connections that are open.
@@ -185,8 +199,7 @@ impl Peers {
 
     fn new_peer(&self, id: NodeId, datacenter: &str, addresses: Vec<Address>) -> Peer {
         let is_far = datacenter != self.datacenter;
-        let delay = if is_far { self.far_delay } else { Duration::ZERO };
-        let link = Rc::new(Link::new(id, delay, self.queue_size_max));
+        let link = Rc::new(Link::new(id, self.usual_speed(is_far), self.queue_size_max));
         link.is_far.set(is_far);
         Peer { link, addresses, is_removed: false, is_dialled: false, refusal: None }
     }
@@ -226,7 +239,11 @@ impl Peers {
     /// Queues and flushes messages. Those without a connection are dropped.
     fn send(&self, messages: impl IntoIterator<Item = (NodeId, Message)>) {
         let now = Instant::now();
-        for (to, message) in messages {
+        let paused = self.paused.borrow();
+        for (to, mut message) in messages {
+            if !paused.iter().all(|layer| layer.withhold(&mut message)) {
+                continue;
+            }
             if message.is_heartbeat() && self.heartbeats.send(to, &message) {
                 continue;
             }

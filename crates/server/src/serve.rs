@@ -34,7 +34,7 @@ use crate::serve::reload::{Parts, Reloads, Sources};
 use crate::serve::signals::{Stage, StopWatcher, stop_signal};
 use crate::serve::systemd::State;
 use crate::tls::{Tls, TlsError};
-use crate::{clock, system};
+use crate::{clock, simulated, system};
 use config::{Config, idle_sloppy_quorums, sharding};
 
 /// Connections that may wait to be accepted.
@@ -116,7 +116,7 @@ fn taken_or(cause: &io::Error, address: &SocketAddr) -> String {
 /// # Errors
 /// What a start would fail with.
 pub fn check_files(config: &Config) -> Result<(), ServeError> {
-    config.tls.as_ref().map(|tls| Tls::open(tls, clock::wall().0 / 1000)).transpose()?;
+    open_tls(config)?;
     Ok(Identity::check_access(&config.data)?)
 }
 
@@ -180,6 +180,17 @@ fn origin(config: &Config, identity: &Identity, join: Option<Join>) -> Result<Or
     }
 }
 
+fn open_tls(config: &Config) -> Result<Option<Tls>, TlsError> {
+    config.tls.as_ref().map(|tls| Tls::open(tls, clock::wall().0 / 1000)).transpose()
+}
+
+fn simulate_faults(config: &Config, links: &Rc<Peers>, host: &Rc<Host>) {
+    if let Some(path) = config.simulated_cuts.clone() {
+        let links = Rc::clone(links);
+        spawn_local(simulated::watch(path, Rc::clone(host), move |it| links.simulate(it)));
+    }
+}
+
 /// Serves until a stop signal, then hands over as primary and drains the connections.
 async fn run_until_stopped(
     config: &Config,
@@ -193,11 +204,11 @@ async fn run_until_stopped(
     let sentinel_port = ports.sentinel.map(Port::listen).transpose()?;
     let cluster_port = ports.cluster.map(Port::listen).transpose()?;
     let http_port = ports.http.map(Port::listen).transpose()?;
-    let tls = config.tls.as_ref().map(|tls| Tls::open(tls, clock::wall().0 / 1000));
-    let tls = tls.transpose()?.map(Rc::new);
+    let tls = open_tls(config)?.map(Rc::new);
     let (host, links) = open(config, identity, origin, tls.as_ref())?;
     let encrypted = Rc::<EncryptedClients>::default();
-    links.start(config, peers);
+    links.start(peers);
+    simulate_faults(config, &links, &host);
     host.keep_watch();
     let listen = |port, threads, accept: fn(&Host, _)| {
         let host = Rc::clone(&host);

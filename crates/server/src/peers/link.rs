@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout};
 use wire::{Decoder, Encoder, FrameLimit, HEADER_SIZE, Message, RequestId, Scan, WireError, scan};
 
 use super::handshake::Framed;
-use super::send_queue::SendQueue;
+use super::send_queue::{LinkSpeed, SendQueue};
 use crate::clock;
 use crate::net::socket::Socket;
 
@@ -35,7 +35,7 @@ const PING_WAITS: (u32, Duration) = (50, Duration::from_millis(10));
 #[derive(Debug)]
 pub(crate) struct Link {
     pub(super) peer: NodeId,
-    delay: Duration,
+    speed: Cell<LinkSpeed>,
     queue_size_max: usize,
     connection: RefCell<Option<Connection>>,
     /// When the current connection was established.
@@ -96,10 +96,10 @@ pub(super) enum Reset {
 }
 
 impl Link {
-    pub(super) fn new(peer: NodeId, delay: Duration, queue_size_max: usize) -> Self {
+    pub(super) fn new(peer: NodeId, speed: LinkSpeed, queue_size_max: usize) -> Self {
         Self {
             peer,
-            delay,
+            speed: Cell::new(speed),
             queue_size_max,
             connection: RefCell::default(),
             since: Cell::new(None),
@@ -121,7 +121,7 @@ impl Link {
     pub(super) async fn run(&self, framed: Framed, inbox: &Inbox) -> LinkEnd {
         let Framed { socket, encoder, decoder, input, .. } = framed;
         let socket = Rc::new(socket);
-        let send_queue = SendQueue::new(self.delay, self.queue_size_max);
+        let send_queue = SendQueue::new(self.speed.get(), self.queue_size_max);
         let connection =
             Connection { socket: Rc::clone(&socket), encoder, send_queue, in_pieces: None };
         if self.connection.borrow_mut().replace(connection).is_some() {
@@ -228,6 +228,16 @@ impl Link {
     /// Ends the peer's connection for heartbeats.
     pub(super) fn stop_hearing(&self) {
         self.heartbeats_ended.notify_waiters();
+    }
+
+    /// Simulates a latency and a bandwidth.
+    pub(super) fn set_speed(&self, speed: LinkSpeed) {
+        if self.speed.replace(speed) != speed
+            && let Some(connection) = &mut *self.connection.borrow_mut()
+        {
+            connection.send_queue.set_speed(speed, Instant::now());
+            self.changed.notify_waiters();
+        }
     }
 
     /// Starts or ends a simulated partition.

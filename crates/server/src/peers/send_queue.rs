@@ -1,4 +1,4 @@
-//! The send queue of one link: bounded, and delayed if latency is simulated.
+//! The send queue of one link: bounded, and delayed if a slow link is simulated.
 //!
 //! Bound: a full queue refuses messages. The caller counts them, and anti-entropy repairs the loss.
 
@@ -16,10 +16,21 @@ const CHUNK_SIZE_MAX: usize = 1 << 20;
 /// A chunk of this size holds a message that is larger than any part of a catch-up.
 const LARGE_SIZE: usize = 4 << 20;
 
+/// The simulated latency and bandwidth of one direction of a link.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LinkSpeed {
+    /// How long a message is delayed.
+    pub latency_ms: u64,
+    /// 0 for no limit.
+    pub bytes_per_second: u64,
+}
+
 /// The queue of one link.
 #[derive(Debug)]
 pub(super) struct SendQueue {
-    delay: Duration,
+    speed: LinkSpeed,
+    /// Until when a limited bandwidth is taken by what has been queued.
+    busy_until: Option<Instant>,
     size_max: usize,
     chunks: VecDeque<Chunk>,
     size: usize,
@@ -37,14 +48,30 @@ struct Chunk {
 }
 
 impl SendQueue {
-    pub(super) const fn new(delay: Duration, size_max: usize) -> Self {
-        Self { delay, size_max, chunks: VecDeque::new(), size: 0, sent: 0, spare: Vec::new() }
+    pub(super) const fn new(speed: LinkSpeed, size_max: usize) -> Self {
+        Self {
+            speed,
+            busy_until: None,
+            size_max,
+            chunks: VecDeque::new(),
+            size: 0,
+            sent: 0,
+            spare: Vec::new(),
+        }
+    }
+
+    /// Changes the speed. What is queued no longer waits for the old one.
+    pub(super) fn set_speed(&mut self, speed: LinkSpeed, now: Instant) {
+        self.speed = speed;
+        self.busy_until = None;
+        self.chunks.iter_mut().for_each(|chunk| chunk.due = chunk.due.min(now));
     }
 
     /// Lets `write` append bytes queued at `now`. The caller has asked for room.
     pub(super) fn append<T>(&mut self, now: Instant, write: impl FnOnce(&mut Vec<u8>) -> T) -> T {
-        let due = now + self.delay;
-        let is_joined = |chunk: &mut Chunk| self.delay.is_zero() || chunk.due == due;
+        let begins = self.busy_until.take().map_or(now, |until| until.max(now));
+        let due = begins + Duration::from_millis(self.speed.latency_ms);
+        let is_joined = |chunk: &mut Chunk| due == now || chunk.due == due;
         // A chunk is freed when all of it is sent, so one that grew for ever would never be.
         let last = self.chunks.back_mut().filter(|chunk| chunk.bytes.len() < CHUNK_SIZE_MAX);
         if !last.is_some_and(is_joined) {
@@ -53,7 +80,10 @@ impl SendQueue {
         let bytes = &mut self.chunks.back_mut().expect("there is one now").bytes;
         let before = bytes.len();
         let written = write(bytes);
-        self.size += bytes.len() - before;
+        let size = bytes.len() - before;
+        self.size += size;
+        let micros = (size as u64 * 1_000_000).checked_div(self.speed.bytes_per_second);
+        self.busy_until = micros.map(|micros| begins + Duration::from_micros(micros));
         written
     }
 
@@ -123,7 +153,7 @@ mod tests {
     #[test]
     fn undelayed_messages_form_one_chunk() {
         let now = some_instant();
-        let mut queue = SendQueue::new(Duration::ZERO, 100);
+        let mut queue = SendQueue::new(LinkSpeed::default(), 100);
         assert_eq!(queue.next_due(), None);
         assert!(put(&mut queue, now, "one"));
         assert!(put(&mut queue, now + MOMENT, "two"));
@@ -137,7 +167,7 @@ mod tests {
     #[test]
     fn a_queue_that_never_empties_frees_what_it_has_sent() {
         let (now, text) = (some_instant(), "x".repeat(100_000));
-        let mut queue = SendQueue::new(Duration::ZERO, usize::MAX);
+        let mut queue = SendQueue::new(LinkSpeed::default(), usize::MAX);
         put(&mut queue, now, &text);
         for _ in 0..100 {
             put(&mut queue, now, &text);
@@ -149,7 +179,7 @@ mod tests {
 
     #[test]
     fn long_answers_leave_room_for_shorter_ones() {
-        let mut queue = SendQueue::new(Duration::ZERO, 8);
+        let mut queue = SendQueue::new(LinkSpeed::default(), 8);
         let rooms = ["123", "4", "56", "78"].map(|text| {
             put(&mut queue, some_instant(), text);
             [0, 2_000, 1 << 20].into_iter().filter(|size| queue.has_room_for(*size)).count()
@@ -160,7 +190,7 @@ mod tests {
     #[test]
     fn delayed_messages_keep_their_own_deadlines() {
         let now = some_instant();
-        let mut queue = SendQueue::new(5 * MOMENT, 100);
+        let mut queue = SendQueue::new(LinkSpeed { latency_ms: 50, bytes_per_second: 0 }, 100);
         put(&mut queue, now, "a");
         put(&mut queue, now, "b");
         put(&mut queue, now + MOMENT, "c");
@@ -173,9 +203,22 @@ mod tests {
     }
 
     #[test]
+    fn on_a_narrow_link_a_message_waits_for_those_before_it() {
+        let now = some_instant();
+        let mut queue = SendQueue::new(LinkSpeed { latency_ms: 0, bytes_per_second: 100 }, 100);
+        put(&mut queue, now, "abc");
+        put(&mut queue, now + MOMENT, "d");
+        assert_eq!(queue.due(now), Some(b"abc".as_slice()));
+        queue.sent(3);
+        assert_eq!(queue.next_due(), Some(now + 3 * MOMENT));
+        queue.set_speed(LinkSpeed::default(), now + MOMENT);
+        assert_eq!(queue.due(now + MOMENT), Some(b"d".as_slice()));
+    }
+
+    #[test]
     fn a_full_queue_takes_nothing_until_something_was_sent() {
         let now = some_instant();
-        let mut queue = SendQueue::new(Duration::ZERO, 4);
+        let mut queue = SendQueue::new(LinkSpeed::default(), 4);
         assert!(put(&mut queue, now, "12345"));
         assert!(!put(&mut queue, now, "6"));
         queue.sent(2);

@@ -27,7 +27,7 @@ struct End {
 
 impl End {
     fn new(queue_size_max: usize) -> Self {
-        let link = Rc::new(Link::new(PEER, Duration::ZERO, queue_size_max));
+        let link = Rc::new(Link::new(PEER, LinkSpeed::default(), queue_size_max));
         Self { link, inbox: Rc::new(Inbox::new(system::platform())) }
     }
 
