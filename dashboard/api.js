@@ -1,6 +1,6 @@
 // Everything that goes to the node: the stream of reports, documents, and who is logged in.
 //
-// The password stays in this module's memory, so a reload asks for it again.
+// The login is kept in the tab's session storage: it survives a reload, and ends with the tab.
 
 import { redraw } from "./dom.js";
 
@@ -13,9 +13,9 @@ const SECONDS_KEPT = 900;
 /// What the stream has brought. `state` is "connecting", "live", "lost", "unauthorized" or
 /// "forbidden"; `reason` says why it is not live.
 export const feed = { state: "connecting", reason: "", report: null, history: null, heardAt: 0 };
-export const session = { user: null };
+export const session = { user: sessionStorage.getItem("user") };
 
-let authorization = null;
+let authorization = sessionStorage.getItem("authorization");
 let watching = new AbortController();
 /// The documents that views have asked for, by path.
 const documents = new Map();
@@ -32,6 +32,12 @@ export class Failure extends Error {
 export async function request(path, options = {}) {
   const response = await send(path, { signal: AbortSignal.timeout(TIMEOUT_MS), ...options });
   return response.status === 204 ? null : response.json();
+}
+
+/// Makes a request, and returns the bytes of the response.
+export async function requestBytes(path, options = {}) {
+  const response = await send(path, { signal: AbortSignal.timeout(TIMEOUT_MS), ...options });
+  return new Uint8Array(await response.arrayBuffer());
 }
 
 /// Returns `{ data, error, at }` as last known, and has the document fetched if it is new, older
@@ -77,9 +83,17 @@ export function logIn(user, password) {
   const pair = new TextEncoder().encode(`${user}:${password}`);
   authorization = `Basic ${btoa(String.fromCharCode(...pair))}`;
   session.user = user;
+  sessionStorage.setItem("user", user);
+  sessionStorage.setItem("authorization", authorization);
   feed.reason = "";
   documents.clear();
   watch();
+}
+
+export function logOut() {
+  sessionStorage.clear();
+  // A new page has nothing of what this one has shown.
+  location.reload();
 }
 
 /// Follows the node's reports until it asks for a login, and reconnects by itself.
@@ -95,6 +109,10 @@ export async function watch() {
     feed.state = { 401: "unauthorized", 403: "forbidden" }[error?.status] ?? "lost";
     feed.reason = error?.status ? error.message : "";
     redraw();
+    if (feed.state === "unauthorized") {
+      // Each reload would be another wrong guess.
+      sessionStorage.clear();
+    }
     if (feed.state !== "lost") {
       Object.assign(feed, { report: null, history: null });
       return;

@@ -1,10 +1,11 @@
-// Entry point: the frame around every view, and which view the address names.
+// The frame around every view, and which view the address names.
 //
 // An address is "#/VIEW/PART/PART?QUERY". A view is a function of the cluster and of that route.
 
-import { feed, session, sweep, watch } from "./api.js";
+import { feed, logOut, session, sweep, watch } from "./api.js";
 import { backups } from "./backups.js";
 import { conflicts } from "./conflicts.js";
+import { consoleView } from "./console.js";
 import { h, mount, redraw } from "./dom.js";
 import { events } from "./events.js";
 import { age, plural } from "./format.js";
@@ -19,10 +20,10 @@ import { pageOf, prose } from "./parts.js";
 import { replication } from "./replication.js";
 import { requests } from "./requests.js";
 
-const VIEWS = { overview, events, nodes, requests, replication, keys, conflicts, keyspaces,
-  members, backups };
+let views = { overview, events, nodes, requests, replication, keys, console: consoleView, conflicts,
+  keyspaces, members, backups };
 /// The views that work for a user who may not see the cluster's status.
-const WITHOUT_REPORT = [keys, conflicts, members];
+const WITHOUT_REPORT = [keys, consoleView, conflicts, members];
 /// Reports come every second; after this long the page says that they are late.
 const LATE_MS = 3500;
 const THEMES = ["system", "light", "dark"];
@@ -39,8 +40,10 @@ function page() {
   document.documentElement.dataset.theme = theme;
   cluster = feed.report && cluster;
   const route = readRoute();
-  const view = VIEWS[route.name];
+  const view = views[route.name];
   const content = feed.state === "unauthorized" || route.isLogin ? h("main", {}, login())
+    : view.standsAlone ? h("main", { key: route.name, "data-view": route.name },
+      h("div.stack", { id: "view", tabindex: -1 }, view(cluster, route)))
     : h("main", { key: route.name, "data-view": route.name, "data-feed": feed.state },
       verdict(route),
       h("div.stack", { id: "view", tabindex: -1 },
@@ -54,8 +57,8 @@ function page() {
 function readRoute() {
   const [, path, query] = /^#?\/?([^?]*)\??(.*)$/s.exec(location.hash);
   const [name, ...parts] = path.split("/");
-  return { name: Object.hasOwn(VIEWS, name) ? name : "overview", isLogin: name === "login", parts,
-    query: new URLSearchParams(query) };
+  return { name: Object.hasOwn(views, name) ? name : Object.keys(views)[0],
+    isLogin: name === "login", parts, query: new URLSearchParams(query) };
 }
 
 function top(route) {
@@ -71,13 +74,11 @@ function top(route) {
   return h("header.frame", {},
     h("button.skip", { type: "button", onclick: skip }, "Skip to the content"),
     h("a.brand", { href: "#/" }, icon(BIRD), "Starling"),
-    h("nav", { "aria-label": "Views" }, !isOut && Object.keys(VIEWS).map(tab)),
+    h("nav", { "aria-label": "Views" }, !isOut && Object.keys(views).map(tab)),
     h("div.tools", {}, connection(),
       h("button", { id: "theme", type: "button", onclick: nextTheme }, `Theme: ${theme}`),
-      // A new page has neither the password nor what it has shown.
       session.user !== null && !isOut &&
-        h("button", { id: "logout", type: "button", onclick: () => location.reload() },
-          `Log out ${session.user}`)));
+        h("button", { id: "logout", type: "button", onclick: logOut }, `Log out ${session.user}`)));
 }
 
 function connection() {
@@ -116,7 +117,7 @@ function verdict(route) {
   const count = feed.state === "live" && route.name !== "overview" && cluster.problems.length;
   return h("section.verdict", { id: "verdict", "data-tone": tone }, icon(SIGNS[tone]),
     h("h1", { "aria-live": "polite" }, prose(headline)), h("p", {}, detail),
-    count > 0 && h("a.button", { href: "#/" }, `See ${plural(count, "problem")}`));
+    count > 0 && h("a.button", { href: "#/overview" }, `See ${plural(count, "problem")}`));
 }
 
 function icon(path) {
@@ -150,5 +151,11 @@ setInterval(() => {
     redraw();
   }
 }, 1000);
-mount(document.getElementById("page"), page);
-watch();
+
+/// Shows the page, with `further` views before the usual ones. One that `standsAlone` is shown
+/// whatever the node says.
+export function start(further) {
+  views = { ...further, ...views };
+  mount(document.getElementById("page"), page);
+  watch();
+}

@@ -3,7 +3,7 @@
 import { ask, feed } from "./api.js";
 import { h, redraw } from "./dom.js";
 import { eventsSince, toneOf } from "./events.js";
-import { age, clock, rate, short, span } from "./format.js";
+import { age, clock, percent, rate, short, size, span } from "./format.js";
 
 const MINUTE_MS = 60 * 1000;
 const RANGES = [
@@ -33,6 +33,10 @@ const CHARTS = {
     lines: [["shards_differing", "shards"], ["links_down", "links down"]] },
   writes: { title: "Writes", about: "at this node", format: rate,
     lines: [["minted_per_s", "made here"], ["delivered_per_s", "replicated"]] },
+  cpu: { title: "CPU", about: "of this node; 100 % is one core", format: percent,
+    lines: [["cpu_cores", "used"]] },
+  memory: { title: "Memory", about: "resident, of this node", format: size,
+    lines: [["resident_bytes", "resident"]] },
 };
 
 let range = RANGES[0];

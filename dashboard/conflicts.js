@@ -1,9 +1,9 @@
 // Values that were written concurrently, and the choice of the one to keep.
 
-import { ask, forget, request } from "./api.js";
+import { ask, feed, forget, request } from "./api.js";
 import { h, redraw } from "./dom.js";
 import { date, encode, visible } from "./format.js";
-import { KEYSPACES, badge, card, empty, failure, keyLink, keyPath, loaded, nodeLink, note,
+import { KEYSPACES, badge, card, empty, failure, keyLink, keyPath, loaded, nodeIn, note,
   patternOf, search, value } from "./parts.js";
 
 const PAGE_COUNT = 20;
@@ -100,10 +100,14 @@ function candidates(path, read) {
     h("li", { "aria-current": choice?.path === path && choice.kept.dot === version.dot },
       value(version.value),
       h("p.links", {},
-        version.dot ? [nodeLink(parseInt(version.dot, 10)), date(version.time_ms)]
+        version.dot ? [writer(parseInt(version.dot, 10)), date(version.time_ms)]
           : "with increments",
         index === 0 && badge("accent", "clients read this"),
         h("button", { type: "button", onclick: choose(version) }, "Keep this")))));
+}
+
+function writer(node) {
+  return h("a.chip", { href: `#/nodes/${node}` }, nodeIn(node, feed.report?.nodes));
 }
 
 function confirmation(keep) {

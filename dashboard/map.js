@@ -19,15 +19,33 @@ const observer = new ResizeObserver(([{ contentRect }]) => {
 });
 let observed = null;
 
-export function map(cluster) {
+/// With `pick`, nodes and links can be chosen: it gets `{ node }`, or the two `sides` of a link.
+export function map(cluster, pick = null) {
   queueMicrotask(observe);
   const discs = box.width > 0 ? layOut(cluster.datacenters) : new Map();
   const isBusy = cluster.nodes.some((node) => node.live?.load?.requests_per_s > 0);
   return h("div.map", { "data-count": Math.min(cluster.datacenters.length, 3) },
     discs.size > 0 && h("svg", { role: "group", "aria-label": "Datacenters, nodes and links" },
-      cluster.trunks.map((one) => cable(one, discs, isBusy)),
-      cluster.datacenters.map((one) => datacenter(one, discs.get(one), cluster)),
+      cluster.trunks.map((one) => choosable(pick, [one.a.name, one.b.name],
+        cable(one, discs, isBusy))),
+      cluster.datacenters.map((one) => datacenter(one, discs.get(one), cluster, pick)),
       cluster.trunks.map((one) => label(one, discs))));
+}
+
+// A link, with a wide area around its line that can be clicked.
+function choosable(pick, sides, line) {
+  const { d } = (line.children[0] ?? line).attributes;
+  return !pick ? line
+    : h("a.choice", { ...picking(pick, { sides }), "data-sides": sides.join(" ") },
+    h("title", {}, `The link between ${sides.join(" and ")}`), line, h("path.reach", { d }));
+}
+
+function picking(pick, chosen) {
+  const onclick = (event) => {
+    event.preventDefault();
+    pick(chosen);
+  };
+  return { href: location.hash || "#/", onclick };
 }
 
 export function legend() {
@@ -118,7 +136,7 @@ function label(trunk, discs) {
     ]);
 }
 
-function datacenter({ name, nodes }, disc, cluster) {
+function datacenter({ name, nodes }, disc, cluster, pick) {
   const { x, y, radius, isNamedBelow } = disc;
   const answering = nodes.filter((node) => node.answers);
   const load = rate(sum(answering.map((node) => node.live.load?.requests_per_s)));
@@ -129,14 +147,15 @@ function datacenter({ name, nodes }, disc, cluster) {
     const [from, to, state] = [spots.get(a), spots.get(b), link(a, b)];
     // In a crowd, only the links that a silent node does not explain.
     const isShown = nodes.length <= RING_COUNT_MAX || state === "down" && a.answers && b.answers;
-    return isShown && h("path.wire", { "data-state": state, d: `M${from.at}L${to.at}` });
+    return isShown && choosable(pick, [a.node, b.node],
+      h("path.wire", { "data-state": state, d: `M${from.at}L${to.at}` }));
   };
   const nameY = isNamedBelow ? y + radius + 16 : y - radius - 32;
   return h("g.datacenter", { "data-silent": answering.length === 0 },
     h("circle.disc", { cx: x, cy: y, r: radius }),
     h("text.name", { x, y: nameY }, name), h("text.about", { x, y: nameY + 18 }, about),
     h("g", {}, pairs(nodes).map(wire)),
-    nodes.map((one) => node(one, spots.get(one), cluster)));
+    nodes.map((one) => node(one, spots.get(one), cluster, pick)));
 }
 
 // Where a node stands in its disc: in a ring, or like the seeds of a sunflower.
@@ -154,15 +173,17 @@ function spot(index, count, { x, y, radius }) {
   return { at, size, captionY: hasRoom ? captionY : null };
 }
 
-function node(one, { at, size, captionY }, cluster) {
+function node(one, { at, size, captionY }, cluster, pick) {
   const primary = role(one, cluster);
-  const caption = !one.answers ? "no answer" : one.state !== "active" ? one.state : primary;
+  const caption = !one.answers ? one.silence ?? "no answer"
+    : one.state !== "active" ? one.state : primary;
   const [problem] = one.problems;
   const name = [`Node ${one.node}`, caption, problem?.what].filter(Boolean).join(": ");
   const corner = size * 0.74;
   return h("a.node", {
     href: `#/nodes/${one.node}`, transform: `translate(${at})`,
-    "data-kind": !one.answers ? "silent" : primary ? "primary" : "replica",
+    ...pick && picking(pick, { node: one.node }),
+    "data-node": one.node, "data-kind": !one.answers ? "silent" : primary ? "primary" : "replica",
   },
   h("title", {}, name), h("circle", { r: size }),
   size >= 7 && h("text", { "font-size": Math.max(9, size * 0.68) }, one.node),

@@ -1,6 +1,7 @@
 // All nodes in a table, and one node in full.
 
 import { ask } from "./api.js";
+import { charts } from "./chart.js";
 import { h } from "./dom.js";
 import { age, date, percent, rate, size, span, sum, whole, words } from "./format.js";
 import { role, view } from "./model.js";
@@ -12,7 +13,7 @@ const memoryOf = (report) => report?.memory && sum(Object.values(report.memory))
 
 export function nodes(cluster, { parts: [id] }) {
   if (id === undefined) {
-    return all(cluster);
+    return [all(cluster), charts(cluster, "cpu", "memory")];
   }
   const node = cluster.nodes.find((one) => String(one.node) === id);
   return node ? one(node, cluster) : card({ title: "No such node" },
@@ -59,6 +60,7 @@ function one(node, cluster) {
         h("a.button", { href: pageOf(node) }, "See the cluster from there")),
     node.problems.length > 0 && card({ title: "What is wrong" }, problemList(node.problems)),
     report && !live && note(`What follows is from its last report, ${age(node.age_ms)} ago.`),
+    node === cluster.me && charts(cluster, "cpu", "memory"),
     !report ? empty("No report has been received from it yet.") : [
       h("div.columns", {},
         card({ title: "Serving" }, facts([

@@ -37,6 +37,12 @@ export const note = (...text) => h("p.note", {}, text);
 export const nodeLink = (id) => h("a.chip", { href: `#/nodes/${id}` }, `node ${id}`);
 export const keyPath = (keyspace, key) => `/v1/keyspaces/${keyspace}/keys/${encode(key)}`;
 
+/// A node with its datacenter, if that is among `nodes`.
+export function nodeIn(id, nodes = []) {
+  const datacenter = nodes.find((one) => one.node === id)?.datacenter;
+  return datacenter ? `${datacenter}, node ${id}` : `node ${id}`;
+}
+
 export function keyLink(keyspace, key, query = "") {
   const [href, text] = [`#/keys/${keyspace}/${encode(key)}${query}`, visible(key)];
   return h("a.key", { href, title: text }, text);

@@ -36,11 +36,11 @@ function paths(nodes) {
     ["Node", (node) => nodeLink(node.node)],
     ["Live", by("live"), "number"],
     ["Backlog", by("backlog"), "number"],
-    ["Hint", by("hint"), "number"],
+    ["Hinted handoff", by("hint"), "number"],
     ["Read repair", by("read_repair"), "number"],
     ["Exchange", by("exchange"), "number"],
     ["Snapshot", by("snapshot"), "number"],
-    ["Verification", by("verification"), "number"],
+    ["Merkle trees", by("verification"), "number"],
   ]);
 }
 

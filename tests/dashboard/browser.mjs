@@ -102,9 +102,10 @@ export async function open(browser, { width, height, scheme }) {
     return Object.fromEntries(metrics.map(({ name, value }) => [name, value]));
   };
   page.type = (text) => send("Input.insertText", { text });
-  page.picture = async (path) => {
+  page.picture = async (path, heightMax = 6000) => {
     const { cssContentSize } = await send("Page.getLayoutMetrics");
-    const clip = { x: 0, y: 0, width, height: Math.min(cssContentSize.height, 6000), scale: 1 };
+    const shown = Math.min(cssContentSize.height, heightMax);
+    const clip = { x: 0, y: 0, width, height: shown, scale: 1 };
     const { data } = await send("Page.captureScreenshot",
       { clip, captureBeyondViewport: clip.height > height });
     writeFileSync(path, Buffer.from(data, "base64"));
@@ -119,7 +120,7 @@ export async function open(browser, { width, height, scheme }) {
       }
       await new Promise((resolve) => setTimeout(resolve, 100));
     }
-    throw new Error(`timed out: ${what}; the page says: ${await page.text("#verdict")}`);
+    throw new Error(`timed out: ${what}; the page says: ${await page.text("#verdict, main")}`);
   };
   return page;
 }

@@ -13,14 +13,14 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-
-import axe from "axe-core";
+import { text } from "node:stream/consumers";
 
 import { open, start } from "./browser.mjs";
+import { all, click, count, enter, fill, has, isAccessible, picture, shows, visit }
+  from "./checks.mjs";
 import { serve } from "./large.mjs";
 
 const starling = process.env.STARLING ?? "target/release/starling";
-const pictures = process.env.PICTURES;
 const port = Number(process.env.PORT ?? 7501);
 const origin = `http://127.0.0.1:${port + 1000}/`;
 const folder = mkdtempSync(join(tmpdir(), "starling-dashboard-"));
@@ -37,7 +37,8 @@ const VIEWS = [
   ["requests", "#families", /Family|No requests/],
   ["replication", "#tasks", /Task\s|Nothing to fetch/],
   ["keys/db0/cart", "#versions", /field item/],
-  ["conflicts", "#view", /left:\d[^]*Keep this/],
+  ["console", "#console", /Tab completes/],
+  ["conflicts", "#view", /left:\d[^]*dc2, node [^]*Keep this/],
   ["keyspaces", "#keyspaces", /db15\s+LOCAL_ONE\s+LOCAL_QUORUM/],
   ["members", "#change", /No change is under way/],
   ["backups", "#backups", /Restorable up to/],
@@ -59,24 +60,14 @@ async function cluster() {
   return child;
 }
 
-/// Sends an inline command to a node, and returns the raw reply.
-function call(node, line) {
-  return new Promise((resolve, reject) => {
-    const socket = connect(port + node - 1, "127.0.0.1", () => socket.write(`${line}\r\n`));
-    socket.once("data", (reply) => { socket.end(); resolve(reply.toString()); });
-    socket.once("error", reject);
-  });
+/// Sends inline commands to a node, and returns the raw replies.
+async function call(node, lines) {
+  return text(connect(port + node - 1, "127.0.0.1").end(`${lines}\r\n`));
 }
 
 async function write(node, ...lines) {
   for (const line of lines) {
     assert.doesNotMatch(await call(node, line), /^-/, line);
-  }
-}
-
-async function picture(page, name) {
-  if (pictures) {
-    await page.picture(join(pictures, `${name.replaceAll("/", "-")}.png`));
   }
 }
 
@@ -86,44 +77,11 @@ function quiet(page) {
   assert.deepEqual(foreign, [], "the page makes no external requests");
 }
 
-const all = (selector) => `[...document.querySelectorAll(${JSON.stringify(selector)})]`;
-const count = (page, selector) => page.run(`${all(selector)}.length`);
-const visit = (page, view) => page.run(`location.hash = ${JSON.stringify(`#/${view}`)}`);
-const has = (page, selector, wanted = 1) =>
-  page.until(`${wanted} of ${selector}`, async () => await count(page, selector) === wanted);
-const shows = (page, selector, pattern) => page.until(`${selector} shows ${pattern}`, async () =>
-  pattern.test(await page.text(selector)));
 const isWell = (page) => has(page, "#verdict[data-tone=good]");
-
-/// Clicks a button, within the first `scope` that has some text.
-function click(page, label, scope = "body", text = "") {
-  return page.until(`a button "${label}" at "${text}"`, () => page.run(`(() => {
-    const scope = ${all(scope)}.find((one) => one.innerText.includes(${JSON.stringify(text)}));
-    const button = [...scope?.querySelectorAll("button") ?? []]
-      .find((one) => one.innerText === ${JSON.stringify(label)});
-    button?.click();
-    return button !== undefined;
-  })()`));
-}
-
-async function fill(page, name, text) {
-  await page.run(`${all(`input[name=${name}]`)}.forEach((one) => { one.focus(); one.select(); })`);
-  await page.type(text);
-}
 
 async function fitsTheScreen(page) {
   const fits = "document.documentElement.scrollHeight <= innerHeight";
   assert.ok(await page.run(fits), "the first screen needs no scrolling");
-}
-
-async function isAccessible(page, what) {
-  if (!await page.run("'axe' in window")) {
-    await page.run(`${axe.source};0`);
-  }
-  const { violations } = await page.run("axe.run({ preload: false, resultTypes: ['violations'] })");
-  const serious = violations.filter(({ impact }) => ["serious", "critical"].includes(impact))
-    .flatMap(({ nodes }) => nodes.map((node) => `${node.target}: ${node.failureSummary}`));
-  assert.deepEqual(serious, [], what);
 }
 
 async function loads(page) {
@@ -167,6 +125,8 @@ async function showsWhatANodeDoes(page) {
     await write(2, "GET visits");
     return /\s1\s+100 %\s+\d+ %/.test(await page.text("#nodes"));
   });
+  await shows(page, "#chart-cpu .now", /^\d+ %$/);
+  await shows(page, "#chart-memory .now", /^[\d.]+ MiB$/);
 }
 
 async function findsKeys(page) {
@@ -179,11 +139,15 @@ async function findsKeys(page) {
   };
   const choose = () => page.run(`${all("#found tbody a")}[0].click()`);
   await visit(page, "keys");
-  await has(page, "#found tbody tr", 50);
-  await click(page, "Show more");
   await shows(page, "#found .more", /^64 keys$/);
+  await shows(page, "#found tbody", /^many:\s+60 keys/);
+  await has(page, "#found tbody a", 4);
+  await click(page, "many:");
+  await has(page, "#found tbody a", 54);
+  await click(page, "Show more");
+  await has(page, "#found tbody a", 64);
   await find("many:?");
-  await has(page, "#found tbody tr", 10);
+  await has(page, "#found tbody a", 10);
   await find("greet");
   await shows(page, "#found tbody", /^greeting\s+string\s+5 B\s+2 h( 1 min)?$/);
   await choose();
@@ -192,7 +156,7 @@ async function findsKeys(page) {
   await find("bytes*");
   await shows(page, "#found tbody", /^bytes\\xff\/\?\s+hash\s+1 field/);
   await choose();
-  await shows(page, "#value tbody", /^\\x00\s+\\xfe$/);
+  await shows(page, "#value tbody", /^\\x00\s+\\xfe\s+Remove$/);
   await find("<img");
   await shows(page, "#found tbody", /^<img/);
   await choose();
@@ -202,6 +166,80 @@ async function findsKeys(page) {
   await visit(page, "keys/db0/nothing");
   await shows(page, "#key", /has no such key[^]*No replica that answered has a live version/);
   assert.match(page.complaints.splice(0).join("\n"), /^.*404.*nothing\/summary.*$/);
+}
+
+async function editsEachType(page) {
+  const save = async (...values) => {
+    await has(page, "#editor :is(input, textarea)", values.length);
+    await page.run(`${all("#editor :is(input, textarea)")}
+      .forEach((one, at) => { one.value = ${JSON.stringify(values)}[at]; })`);
+    await click(page, values.length > 0 ? "Save" : "Confirm");
+    await has(page, "#editor", 0);
+  };
+  const holds = async (read, pattern) =>
+    assert.match(await call(1, `SELECT 3\r\n${read}`), pattern, read);
+  for (const [type, values, read, pattern] of [
+    ["string", ["a b\nc"], "GET string", /a b\nc/],
+    ["hash", ["f", "v"], "HGET hash f", /\nv\r/],
+    ["list", ["first"], "LINDEX list 0", /first/],
+    ["set", ["m"], "SMEMBERS set", /\nm\r/],
+    ["zset", ["1.5", "m"], "ZSCORE zset m", /1\.5/],
+    ["stream", ["f", "v"], "XLEN stream", /:1/],
+    ["JSON", ["$", '{"a":1}'], "JSON.GET JSON", /{"a":1}/],
+    ["text", ["0", "0", "hello"], "TEXT.GET text", /hello/],
+    ["bounded", ["7"], "BOUNDED.GET bounded", /7/],
+  ]) {
+    await visit(page, "keys/db3");
+    await has(page, "#key", 0);
+    await fill(page, "created", type);
+    await page.press("Enter", "\r");
+    await click(page, type, "#value");
+    await save(...values);
+    await holds(read, pattern);
+  }
+  const change = async (key, label, scope, text, ...values) => {
+    await visit(page, `keys/db3/${key}`);
+    await shows(page, "#value h2", new RegExp(`^${key}$`));
+    await click(page, label, scope, text);
+    await has(page, "#editor");
+    await picture(page, `editor-${key}`);
+    await save(...values);
+  };
+  await change("string", "Expiry", "#value", "", "900");
+  await change("string", "Edit", "#value", "", "new");
+  await holds("TTL string", /:(89\d|88\d|900)/);
+  await change("hash", "Edit", "#value tbody tr", "f", "w");
+  await holds("HGET hash f", /\nw\r/);
+  await change("list", "Append", "#value", "", "second");
+  await change("list", "Edit", "#value tbody tr", "second", "last");
+  await change("list", "Remove", "#value tbody tr", "first");
+  await holds("LRANGE list 0 -1", /\*1\r\n.*\r\nlast/);
+  await click(page, "Edit", "#value tbody tr", "last");
+  await call(1, "SELECT 3\r\nLPUSH list other");
+  await click(page, "Save");
+  await shows(page, "#editor", /the list has changed/);
+  await isAccessible(page, "an editor");
+  await change("stream", "Remove", "#value tbody tr", "");
+  await holds("XLEN stream", /:0/);
+  await change("set", "Delete", "#value", "");
+  await holds("EXISTS set", /:0/);
+  assert.deepEqual(page.complaints.splice(0).filter((one) => !/404.*summary/.test(one)), []);
+}
+
+async function hasAConsole(page) {
+  await visit(page, "console");
+  await has(page, ".console");
+  await fill(page, "command", "hgeta");
+  await shows(page, ".offers", /^hgetall\s*$/);
+  await page.press("Tab");
+  await shows(page, ".offers", /^hgetall key\s+\w/);
+  await enter(page, "select 3", /OK$/);
+  await enter(page, "hgetall hash", /db3> hgetall hash\s+1\) "f"\s+2\) "w"$/);
+  await enter(page, "multi", /OK$/);
+  await enter(page, 'set typed "a\\xff b"', /QUEUED$/);
+  await enter(page, "get typed", /QUEUED$/);
+  await enter(page, "exec", /1\) OK\s+2\) "a\\xff b"$/);
+  await enter(page, "watch typed", /use redis-cli$/);
 }
 
 async function worksByKeyboard(page) {
@@ -415,11 +453,18 @@ async function asksForALogin(page) {
   await picture(page, "login");
   await logIn("default", "secret");
   await has(page, "#nodes tbody tr", 4);
+  await page.send("Page.reload");
+  await shows(page, "#logout", /default/);
+  await has(page, "#nodes tbody tr", 4);
   await click(page, "Log out default");
   await logIn("shop", "p\u00e4ss");
   await shows(page, "#verdict", /You may not see the cluster's status/);
   await visit(page, "keys");
-  await shows(page, "#found", /greeting[^]*\s1 key$/);
+  await shows(page, "#found", /greeting[^]*\s1 key\s+New key$/);
+  await visit(page, "console");
+  await has(page, ".console");
+  await enter(page, "get greeting", /"hello"$/);
+  await enter(page, "del greeting", /NOPERM/);
   assert.deepEqual(page.complaints.splice(0).filter((one) => !/status of 40[13]/.test(one)), []);
 }
 
@@ -440,7 +485,8 @@ const browser = await start(process.env.CHROMIUM ?? "chromium");
 const child = await cluster();
 try {
   const page = await open(browser, { width: 1440, height: 900, scheme: "light" });
-  for (const step of [loads, chartsRequests, showsWhatANodeDoes, findsKeys, worksByKeyboard,
+  for (const step of [loads, chartsRequests, showsWhatANodeDoes, findsKeys, editsEachType,
+    hasAConsole, worksByKeyboard,
     showsACut, heals, showsADocument, callsNothingResolvedThatItCannotRead, resolvesConflicts,
     showsEveryView, fitsAPhone, fitsSixtyNodes,
     saysWhenItIsAlone, asksForALogin]) {

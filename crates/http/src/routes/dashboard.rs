@@ -35,13 +35,16 @@ const FILES: &[File] = files! {
     "backups.js": SCRIPT,
     "chart.js": SCRIPT,
     "conflicts.js": SCRIPT,
+    "console.js": SCRIPT,
     "documents.js": SCRIPT,
     "dom.js": SCRIPT,
+    "editor.js": SCRIPT,
     "events.js": SCRIPT,
     "format.js": SCRIPT,
     "keys.js": SCRIPT,
     "keyspaces.js": SCRIPT,
     "login.js": SCRIPT,
+    "main.js": SCRIPT,
     "map.js": SCRIPT,
     "matrix.js": SCRIPT,
     "members.js": SCRIPT,
@@ -52,6 +55,7 @@ const FILES: &[File] = files! {
     "problems.js": SCRIPT,
     "replication.js": SCRIPT,
     "requests.js": SCRIPT,
+    "resp.js": SCRIPT,
 };
 
 const NAME: Parameter = Parameter {
