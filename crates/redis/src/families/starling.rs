@@ -75,7 +75,7 @@ pub(crate) const COMMANDS: &[Row] =
         subcommand(
             "resolve",
             -4,
-            "Write over the versions of a string that a context names, or remove them",
+            "Replace the siblings that STARLING SIBLINGS returned with one value, or delete them",
         )
         .flags(WRITE)
         .keys(Keys::one(2, &["RW", "access", "update"]))

@@ -38,11 +38,9 @@ impl List {
             false if spans.is_empty() => {
                 format!("nothing can be restored yet\n\n{}", table(&BASE_COLUMNS, &bases))
             }
-            false => format!(
-                "{}\n\n{}",
-                table(&["from", "until", "moments"], &spans),
-                table(&BASE_COLUMNS, &bases)
-            ),
+            false => {
+                format!("{}\n\n{}", spans_table(&catalog.spans()), table(&BASE_COLUMNS, &bases))
+            }
         };
         output::line(text).map(|_| exit)
     }
@@ -52,7 +50,7 @@ const BASE_COLUMNS: [&str; 4] = ["base", "taken", "shards", "size"];
 
 pub(super) const fn quality_name(quality: Quality) -> &'static str {
     match quality {
-        Quality::Whole => "whole",
+        Quality::Whole => "consistent",
         Quality::Doubtful => "doubtful",
         Quality::Gap => "gap",
     }
@@ -60,7 +58,17 @@ pub(super) const fn quality_name(quality: Quality) -> &'static str {
 
 fn describe_span(span: &Span) -> Value {
     let (from, until) = (dates::show(span.from), dates::show(span.until));
-    json!({ "from": from, "until": until, "moments": quality_name(span.quality) })
+    // Scripts rely on these names.
+    let moments = if span.quality == Quality::Whole { "whole" } else { quality_name(span.quality) };
+    json!({ "from": from, "until": until, "moments": moments })
+}
+
+fn spans_table(spans: &[Span]) -> String {
+    let mut table = Table::new(&["from", "until", "restore points"]);
+    for span in spans {
+        table.push((dates::show(span.from), dates::show(span.until), quality_name(span.quality)));
+    }
+    table.text()
 }
 
 fn describe_base(base: &Base, losses: &Losses) -> Value {

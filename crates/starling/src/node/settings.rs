@@ -31,9 +31,10 @@ pub(crate) fn summary(settings: &Settings) -> String {
 pub(super) fn consequences(plan: &Plan) -> Vec<String> {
     let Plan { settings_before: before, settings_after: after, .. } = plan;
     if before == after {
-        return vec![format!("the cluster stays {}", summary(after))];
+        return vec![format!("the settings stay as they are; the cluster is {}", summary(after))];
     }
-    let mut lines = vec![format!("the cluster will be {}", summary(after))];
+    let mut lines =
+        vec![format!("the settings change; afterwards the cluster is {}", summary(after))];
     if after.primaries == "one" && before.replication != after.replication {
         lines.push("`replication` moves no data until the cluster is sharded".into());
     }
