@@ -34,6 +34,7 @@ mod ordering;
 mod outages;
 mod partitions;
 mod plans;
+mod playground;
 mod problems;
 mod races;
 mod reloading;

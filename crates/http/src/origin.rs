@@ -24,7 +24,10 @@ const PRIVATE_DOMAINS: [&str; 4] = ["internal", "local", "localhost", "svc"];
 
 impl OriginPolicy {
     /// Checks a request's `Host` and `Origin`.
-    pub(crate) fn admit(&self, request: &Request) -> Result<(), Problem> {
+    ///
+    /// # Errors
+    /// The request may come from a page of another site.
+    pub fn admit(&self, request: &Request) -> Result<(), Problem> {
         let host = request.header("host").unwrap_or_default();
         let is_allowed = |host: &str| self.hosts().any(|allowed| allowed == host);
         if self.is_on_loopback && !host.is_empty() && !is_local_name(host) && !is_allowed(host) {

@@ -12,13 +12,13 @@ use anyhow::{Context as _, bail};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use server::tls::{Stream, explain_io_error};
-use ureq::Agent;
 use ureq::config::Config;
-use ureq::http::{Method, Request, Uri};
+use ureq::http::{Method, Request, Response, Uri};
 use ureq::unversioned::resolver::{ResolvedSocketAddrs, Resolver};
 use ureq::unversioned::transport::{
     Buffers, ConnectionDetails, Connector, LazyBuffers, NextTimeout, Transport,
 };
+use ureq::{Agent, Body};
 
 use crate::address::{Endpoint, NodeAddress};
 use crate::document::Document;
@@ -105,6 +105,19 @@ pub(crate) fn exchange(
     path: &str,
     authorization: Option<&str>,
 ) -> anyhow::Result<(u16, Vec<u8>)> {
+    let headers = Vec::from_iter(authorization.map(|value| ("Authorization", value)));
+    let mut response = send(address, method, path, &headers, &[])?;
+    Ok((response.status().as_u16(), read_body(&mut response)?))
+}
+
+/// Sends a request, and returns the response once its head has arrived.
+pub(crate) fn send(
+    address: &Endpoint,
+    method: Method,
+    path: &str,
+    headers: &[(&str, &str)],
+    body: &[u8],
+) -> anyhow::Result<Response<Body>> {
     let config = Config::builder()
         .http_status_as_error(false)
         .max_redirects(0)
@@ -117,12 +130,16 @@ pub(crate) fn exchange(
         .method(method)
         .uri(format!("http://{address}{path}"))
         .header("Connection", "close");
-    if let Some(authorization) = authorization {
-        request = request.header("Authorization", authorization);
+    for (name, value) in headers {
+        request = request.header(*name, *value);
     }
-    let mut response = agent.run(request.body(())?).map_err(ureq::Error::into_io)?;
-    let body = response.body_mut().with_config().limit(SIZE_MAX).read_to_vec();
-    Ok((response.status().as_u16(), body.map_err(ureq::Error::into_io)?))
+    let response =
+        if body.is_empty() { agent.run(request.body(())?) } else { agent.run(request.body(body)?) };
+    Ok(response.map_err(ureq::Error::into_io)?)
+}
+
+pub(crate) fn read_body(response: &mut Response<Body>) -> io::Result<Vec<u8>> {
+    response.body_mut().with_config().limit(SIZE_MAX).read_to_vec().map_err(ureq::Error::into_io)
 }
 
 impl Connector for Dialer {

@@ -1,24 +1,30 @@
 //! `starling up`: a real cluster on one machine, one process per node, with fault injection.
 
+mod faults;
 mod layout;
 mod local_cluster;
+mod playground;
 mod process;
+mod scene;
 mod supervisor;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, anyhow, ensure};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
+use server::config::Size;
+use server::simulated::{Layer, READ_INTERVAL};
 
 use crate::backup::dates::{self, Moment};
 use crate::backup::location::Location;
 use crate::backup::restore::Source;
 use crate::table::Table;
-use crate::{Exit, duration, output, status};
+use crate::{Exit, clock, duration, output, status};
 use layout::{Layout, NAME, RESTORING};
 pub(crate) use local_cluster::LocalCluster;
+use playground::Playground;
 use supervisor::Supervisor;
 
 /// The largest simulated latency between datacenters.
@@ -30,14 +36,14 @@ pub(crate) const DATA_DEFAULT: &str = "data";
 /// Run a cluster on this machine, one process per node; Ctrl-C stops it
 #[derive(Args, Debug)]
 #[command(args_conflicts_with_subcommands = true)]
-#[command(after_help = "Example:\n  starling up --nodes 6 --dcs 2 --dc-latency 80ms\n  \
+#[command(after_help = "Example:\n  starling up --dcs 2 --dc-latency 80ms\n  \
                         starling up cut dc1 dc2   # from another terminal; then: starling up heal")]
 pub(crate) struct Up {
     #[command(subcommand)]
     action: Option<Action>,
-    /// Total number of nodes
-    #[arg(long, default_value_t = 3)]
-    nodes: u16,
+    /// Total number of nodes [default: three in each datacenter]
+    #[arg(long)]
+    nodes: Option<u16>,
     /// Number of datacenters
     #[arg(long, default_value_t = 1)]
     dcs: u16,
@@ -83,10 +89,38 @@ enum Action {
     Kill(OneNode),
     /// Start a node that is down
     Start(OneNode),
-    /// Suspend a node's process
-    Pause(OneNode),
-    /// Resume a paused node
-    Resume(OneNode),
+    /// Suspend a node's process, or a layer of repair at all nodes
+    Pause(Pausable),
+    /// Resume a paused node or layer
+    Resume(Pausable),
+    /// Make a node's disk lose the rows of some keys, which a Merkle comparison then restores
+    Lose {
+        /// The node's number
+        node: String,
+        /// The keys
+        #[arg(required = true, value_name = "KEY")]
+        keys: Vec<String>,
+        /// Their keyspace, db0 to db15
+        #[arg(long, default_value = "db0")]
+        keyspace: String,
+        #[command(flatten)]
+        place: Directory,
+    },
+    /// Set the latency and bandwidth of the links between two sides; without either, restore them
+    Link {
+        /// One side, such as 1, dc1 or 1,2
+        a: String,
+        /// The other side
+        b: String,
+        /// The delay in each direction
+        #[arg(long, value_name = "MS", value_parser = parse_latency)]
+        latency: Option<u64>,
+        /// The bytes a second from each node to each other, such as 100kb
+        #[arg(long, value_name = "SIZE")]
+        bandwidth: Option<Size>,
+        #[command(flatten)]
+        place: Directory,
+    },
     /// Cut the links between two nodes, datacenters or lists of them; earlier cuts remain
     Cut {
         /// One side, such as 1, dc1 or 1,2
@@ -104,8 +138,11 @@ enum Action {
         #[command(flatten)]
         place: Directory,
     },
-    /// Restore all links that were cut
+    /// Restore all links that were cut, or those between two sides
     Heal {
+        /// The two sides, such as dc1 dc2
+        #[arg(num_args = 2, action = clap::ArgAction::Set, value_name = "SIDE")]
+        sides: Vec<String>,
         #[command(flatten)]
         place: Directory,
     },
@@ -129,11 +166,33 @@ struct OneNode {
     place: Directory,
 }
 
+#[derive(Args, Debug)]
+struct Pausable {
+    /// A node's number, or a layer: stream, hints, read-repair, exchange or merkle
+    #[arg(value_name = "NODE|LAYER")]
+    name: String,
+    #[command(flatten)]
+    place: Directory,
+}
+
 impl Up {
     pub(crate) fn run(self) -> anyhow::Result<Exit> {
         match self.action {
             None => self.run_cluster(),
-            Some(Action::Kill(one)) => one.request("kill"),
+            Some(Action::Kill(OneNode { node, place })) => {
+                place.print(&place.cluster()?.request(&format!("kill {node}"))?)
+            }
+            Some(Action::Lose { node, keys, keyspace, place }) => {
+                place.print(&place.cluster()?.lose(&node, &keyspace, &keys)?)
+            }
+            Some(Action::Link { a, b, latency: None, bandwidth: None, place }) => {
+                place.change_faults(&format!("link {a} {b}"))
+            }
+            Some(Action::Link { a, b, latency, bandwidth, place }) => {
+                let latency_ms = latency.unwrap_or(0);
+                let rate = bandwidth.map_or(0, |Size(bytes)| bytes);
+                place.change_faults(&format!("link {a} {b} {latency_ms} {rate}"))
+            }
             Some(Action::Pause(one)) => one.request("pause"),
             Some(Action::Resume(one)) => one.request("resume"),
             Some(Action::Start(OneNode { node, place })) => {
@@ -141,7 +200,7 @@ impl Up {
             }
             Some(Action::Cut { a, b, place }) => place.cut(&a, &b),
             Some(Action::Partition { groups, place }) => place.partition(&groups),
-            Some(Action::Heal { place }) => place.heal(),
+            Some(Action::Heal { sides, place }) => place.heal(&sides),
             Some(Action::Stop { place }) => place.print(&place.cluster()?.stop()?),
             Some(Action::Status { place }) => place.status(),
         }
@@ -174,28 +233,40 @@ impl Up {
             shard_count,
             name,
             root,
-            nodes_count: self.nodes,
+            nodes_count: self.nodes.unwrap_or(self.dcs.saturating_mul(3)),
             datacenters_count: self.dcs,
             port: self.port,
             latency_ms: self.dc_latency,
             is_tls: self.tls,
+            is_sloppy: false,
         };
         layout.check()?;
         layout.check_earlier()?;
         source.map_or(Ok(()), |source| restore(&layout, &source))?;
         let archive = self.archive.clone().map(location);
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let is_json = self.place.json;
-        runtime.block_on(async {
-            Supervisor::new(layout, archive)?.run(|layout| announce(layout, is_json)).await
-        })?;
-        Ok(Exit::Done)
+        let mut playground = None;
+        let ran = Supervisor::run_to_end(layout, archive, |layout| {
+            // Its port is not encrypted.
+            if !layout.is_tls {
+                playground = Some(Playground::start(layout)?);
+            }
+            announce(layout, playground.as_ref(), self.place.json)
+        });
+        playground.inspect(Playground::end_scene);
+        ran.map(|()| Exit::Done)
     }
 }
 
-impl OneNode {
+impl Pausable {
     fn request(&self, verb: &str) -> anyhow::Result<Exit> {
-        self.place.print(&self.place.cluster()?.request(&format!("{verb} {}", self.node))?)
+        let request = format!("{verb} {}", self.name);
+        if Layer::named(&self.name).is_some() {
+            return self.place.change_faults(&request);
+        }
+        let cluster = self.place.cluster()?;
+        let layers = Layer::ALL.map(Layer::name).join(", ");
+        cluster.layout.node(&self.name).map_err(|error| anyhow!("{error}; layers are {layers}"))?;
+        self.place.print(&cluster.request(&request)?)
     }
 }
 
@@ -222,13 +293,22 @@ impl Directory {
         self.print(&answer)
     }
 
-    /// Restores all links. Returns when the nodes have converged, or after a timeout.
-    fn heal(&self) -> anyhow::Result<Exit> {
+    /// Restores links. Returns when their ends have converged, or after a timeout.
+    fn heal(&self, sides: &[String]) -> anyhow::Result<Exit> {
         let cluster = self.cluster()?;
-        let answer = cluster.request("heal")?;
-        cluster.wait_for_peers(|_, peer| {
-            peer.link == "up" && peer.writes_behind == 0 && peer.shards_differing == Some(0)
+        let healed = cluster.layout.links_between(sides)?;
+        let answer = cluster.request(&format!("heal {}", sides.join(" ")))?;
+        cluster.wait_for_peers(|link, peer| {
+            !sides.is_empty() && !healed.contains(&link)
+                || peer.link == "up" && peer.writes_behind == 0 && peer.shards_differing == Some(0)
         })?;
+        self.print(&answer)
+    }
+
+    /// Makes a request whose effect no status shows, and gives the nodes time to read their files.
+    fn change_faults(&self, request: &str) -> anyhow::Result<Exit> {
+        let answer = self.cluster()?.request(request)?;
+        clock::sleep(2 * READ_INTERVAL);
         self.print(&answer)
     }
 
@@ -267,39 +347,44 @@ fn restore(layout: &Layout, source: &Source) -> anyhow::Result<()> {
     restored.inspect_err(|_| layout.remove())
 }
 
-/// Prints the ready line.
-fn announce(layout: &Layout, is_json: bool) -> anyhow::Result<()> {
+/// Prints where to point a client and a browser.
+fn announce(layout: &Layout, playground: Option<&Playground>, is_json: bool) -> anyhow::Result<()> {
     let texts = |address: fn(&Layout, u16) -> SocketAddr| -> Vec<String> {
         layout.nodes().map(|node| address(layout, node).to_string()).collect()
     };
-    let (redis, http) = (texts(Layout::redis), texts(Layout::http));
     let ca = layout.is_tls.then(|| layout.certificates().join("ca.pem"));
-    let line = match is_json {
-        true => json!({
+    let playground = playground.map(|it| format!("http://{}/", it.address));
+    if is_json {
+        let document = json!({
             "ready": true,
-            "redis": redis,
-            "http": http,
+            "redis": texts(Layout::redis),
+            "http": texts(Layout::http),
             "sentinel": texts(Layout::sentinel),
             "cluster": texts(Layout::cluster),
             "peers": texts(Layout::peers),
+            "playground": playground,
             "data": layout.root,
             "tls_ca": ca,
-        })
-        .to_string(),
-        false => format!(
-            "ready: {} node(s) in {} datacenter(s); redis {}; http {}; sentinel {}; cluster {}; \
-             {}data {}; Ctrl-C stops",
-            layout.nodes_count,
-            layout.datacenters_count,
-            redis.join(" "),
-            http.join(" "),
-            layout.sentinel(1),
-            layout.cluster(1),
-            ca.as_ref().map(|ca| format!("--tls-ca {}; ", ca.display())).unwrap_or_default(),
-            layout.root.display(),
-        ),
-    };
-    output::line(line).map(|_| ())
+        });
+        return output::line(document.to_string()).map(drop);
+    }
+    let mut table = Table::new(&["node", "datacenter", "redis", "http", "sentinel", "cluster"]);
+    for node in layout.nodes() {
+        let [redis, http, _, sentinel, cluster] = layout.addresses(node).map(|it| it.to_string());
+        table.push((node, layout.datacenter(node), redis, http, sentinel, cluster));
+    }
+    let client_flags = ca.map_or_default(|ca| format!(" --tls --cacert {}", ca.display()));
+    let text = format!(
+        "ready: {} node(s) in {} datacenter(s); data in {}; Ctrl-C stops\n\n{}\n\n\
+         client:   redis-cli -p {}{client_flags}\nbrowser:  {}",
+        layout.nodes_count,
+        layout.datacenters_count,
+        layout.root.display(),
+        table.text(),
+        layout.port,
+        playground.unwrap_or_else(|| format!("https://{}/", layout.http(1))),
+    );
+    output::line(text).map(drop)
 }
 
 fn absolute(path: &Path) -> anyhow::Result<PathBuf> {

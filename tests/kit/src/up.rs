@@ -87,6 +87,12 @@ impl Up {
         self.ready["http"][node - 1].as_str().unwrap().parse().unwrap()
     }
 
+    /// The playground's address.
+    pub fn playground(&self) -> SocketAddr {
+        let url = self.ready["playground"].as_str().unwrap();
+        url.trim_prefix("http://").trim_suffix('/').parse().unwrap()
+    }
+
     /// The directory that `--data` names.
     pub fn directory(&self) -> &Path {
         self.directory.path()

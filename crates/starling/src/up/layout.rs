@@ -7,7 +7,8 @@
 //! DIR/archiver/log      the log of the archiver, with --archive
 //! DIR/n1/starling.toml  configuration    DIR/n1/data  data directory
 //! DIR/n1/log            its log          DIR/n1/pid   its process, while it runs
-//! DIR/n1/cut            the nodes it is cut off from
+//! DIR/n1/cut            the faults that it simulates
+//! DIR/scene/            the cluster of a scene in the playground, while that runs
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,6 +22,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, bail, ensure};
 use serde_json::{Value, json};
+use server::simulated::losses_path;
 use server::tls::ClientTls;
 
 use crate::address::{Access, Endpoint};
@@ -63,6 +65,8 @@ pub(super) struct Layout {
     pub(super) is_tls: bool,
     /// The archive's, in a restored cluster; others have the default.
     pub(super) shard_count: Option<u16>,
+    /// Whether quorums are sloppy, whatever the environment says. Only a scene asks for that.
+    pub(super) is_sloppy: bool,
 }
 
 impl Layout {
@@ -92,6 +96,7 @@ impl Layout {
             latency_ms: number("dc_latency_ms")?,
             is_tls: value["tls"] == true,
             shard_count: value["shard_count"].as_u64().map(u16::try_from).transpose()?,
+            is_sloppy: false,
         }))
     }
 
@@ -106,7 +111,9 @@ impl Layout {
             let directory = self.directory(node);
             create_directory(&directory)?;
             write_file(&directory.join("starling.toml"), &self.config(node, secret))?;
-            write_file(&directory.join("cut"), "")?;
+            write_file(&self.faults(node), "")?;
+            // Only a supervisor that was killed leaves it.
+            let _ = fs::remove_file(losses_path(&self.faults(node)));
         }
         if !self.root.join("cluster.json").exists() {
             write_file(&self.root.join(FOUNDING), "")?;
@@ -137,6 +144,10 @@ impl Layout {
         self.root.join(format!("n{node}"))
     }
 
+    pub(super) fn faults(&self, node: u16) -> PathBuf {
+        self.directory(node).join("cut")
+    }
+
     pub(super) fn control(&self) -> PathBuf {
         self.root.join("control")
     }
@@ -159,6 +170,12 @@ impl Layout {
 
     pub(super) fn cluster(&self, node: u16) -> SocketAddr {
         (Ipv4Addr::LOCALHOST, self.redis(node).port() + CLUSTER_PORT_OFFSET).into()
+    }
+
+    /// The addresses on which a node listens.
+    pub(super) fn addresses(&self, node: u16) -> [SocketAddr; 5] {
+        [Self::redis, Self::http, Self::peers, Self::sentinel, Self::cluster]
+            .map(|of| of(self, node))
     }
 
     /// Where the archiver serves the feed of changes.
@@ -277,7 +294,7 @@ impl Layout {
              store_memory_max = \"{}mb\"\nsentinel_address = \"{}\"\ncluster_address = \"{}\"\n",
             self.name,
             text(&directory.join("data")),
-            text(&directory.join("cut")),
+            text(&self.faults(node)),
             self.latency_ms,
             server::config::store_memory(self.nodes_count) >> 20,
             self.sentinel(node),
@@ -285,6 +302,9 @@ impl Layout {
         );
         if let Some(count) = self.shard_count {
             config += &format!("shard_count = {count}\n");
+        }
+        if self.is_sloppy {
+            config += "quorum = \"sloppy\"\n";
         }
         if self.is_tls {
             let certificate = |name: &str| text(&self.certificates().join(name));
@@ -336,6 +356,7 @@ mod tests {
             latency_ms: 80,
             is_tls: false,
             shard_count: Some(4),
+            is_sloppy: false,
         }
     }
 

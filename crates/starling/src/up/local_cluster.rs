@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use http::documents::cluster::Peer;
 use serde_json::Value;
+use server::simulated::losses_path;
 
 use super::layout::Layout;
 use super::process::{ProcessStatus, Processes};
@@ -20,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A cluster that `starling up` runs in another process.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct LocalCluster {
     pub(super) layout: Layout,
 }
@@ -68,6 +69,24 @@ impl LocalCluster {
         Ok(answer)
     }
 
+    /// Has a node drop the rows of some keys, and waits until it has.
+    pub(super) fn lose(
+        &self,
+        name: &str,
+        keyspace: &str,
+        keys: &[String],
+    ) -> anyhow::Result<Value> {
+        let keys = Vec::from_iter(keys.iter().map(|key| http::percent::encode(key.as_bytes())));
+        let answer = self.request(&format!("lose {name} {keyspace} {}", keys.join(" ")))?;
+        let path = losses_path(&self.layout.faults(self.layout.node(name)?));
+        let deadline = now() + TIMEOUT;
+        while path.exists() {
+            ensure!(now() < deadline, "writes are under way; the rows are lost after them");
+            sleep(process::POLL_INTERVAL);
+        }
+        Ok(answer)
+    }
+
     /// Stops the cluster, and waits until its nodes have ended.
     pub(super) fn stop(&self) -> anyhow::Result<Value> {
         let answer = self.request("stop")?;
@@ -99,7 +118,7 @@ impl LocalCluster {
         Ok(())
     }
 
-    fn running(&self) -> anyhow::Result<Vec<u16>> {
+    pub(super) fn running(&self) -> anyhow::Result<Vec<u16>> {
         let nodes = self.processes()?.typed.nodes.into_iter();
         Ok(nodes.filter(ProcessStatus::is_running).map(|it| it.node).collect())
     }

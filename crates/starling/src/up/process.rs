@@ -171,6 +171,8 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 #[derive(Debug, Deserialize, Serialize)]
 pub(super) struct Processes {
     pub(super) nodes: Vec<ProcessStatus>,
+    /// The links that are cut or slow, and the layers that are paused.
+    pub(super) faults: serde_json::Value,
 }
 
 #[derive(Debug, Deserialize, Serialize)]

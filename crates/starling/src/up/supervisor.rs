@@ -10,12 +10,15 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use serde_json::{Value, json};
+use server::simulated::{Layer, LinkSpeed};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{Instant, timeout};
 
-use super::layout::{FOUNDING, Layout, Links, create_directory};
+use super::LATENCY_MS_MAX;
+use super::faults::{self, Faults};
+use super::layout::{FOUNDING, Layout, create_directory};
 use super::process::{POLL_INTERVAL, Process, ProcessStatus, Processes};
 use crate::backup::location::Location;
 use crate::{init, output, status};
@@ -23,20 +26,31 @@ use crate::{init, output, status};
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+const REQUEST_SIZE_MAX: u64 = 64 << 10;
 
 /// A running local cluster.
 pub(super) struct Supervisor {
     layout: Layout,
     processes: Vec<Process>,
     archiver: Option<Process>,
-    cuts: Links,
+    faults: Faults,
     is_stopping: bool,
     interrupted: Signal,
     terminated: Signal,
 }
 
 impl Supervisor {
-    pub(super) fn new(layout: Layout, archive: Option<Location>) -> anyhow::Result<Self> {
+    /// Runs a cluster until it is told to stop; calls `ready` once all nodes are ready.
+    pub(super) fn run_to_end(
+        layout: Layout,
+        archive: Option<Location>,
+        ready: impl FnOnce(&Layout) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        runtime.block_on(async { Self::new(layout, archive)?.run(ready).await })
+    }
+
+    fn new(layout: Layout, archive: Option<Location>) -> anyhow::Result<Self> {
         let processes =
             layout.nodes().map(|node| Process::new(node, layout.directory(node))).collect();
         let interrupted = signal(SignalKind::interrupt())?;
@@ -45,15 +59,14 @@ impl Supervisor {
             archiver: archive.map(|archive| Process::archiver(&layout, archive)),
             layout,
             processes,
-            cuts: Links::new(),
+            faults: Faults::default(),
             is_stopping: false,
             interrupted,
             terminated,
         })
     }
 
-    /// Runs the cluster until a stop signal; calls `ready` once all nodes are ready.
-    pub(super) async fn run(
+    async fn run(
         mut self,
         ready: impl FnOnce(&Layout) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
@@ -70,13 +83,10 @@ impl Supervisor {
         control: &UnixListener,
         ready: impl FnOnce(&Layout) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
-        for process in &mut self.processes {
-            check_free(self.layout.redis(process.node))?;
-            check_free(self.layout.http(process.node))?;
-            check_free(self.layout.peers(process.node))?;
-            check_free(self.layout.sentinel(process.node))?;
-            check_free(self.layout.cluster(process.node))?;
-        }
+        self.layout
+            .nodes()
+            .flat_map(|node| self.layout.addresses(node))
+            .try_for_each(check_free)?;
         // Write only now: a refused run must not touch the files of a running cluster.
         self.layout.write()?;
         let has_data = |node| self.layout.directory(node).join("data").exists();
@@ -191,7 +201,7 @@ impl Supervisor {
     async fn serve_control(&mut self, stream: UnixStream) {
         let (reading, mut writing) = stream.into_split();
         let mut line = String::new();
-        let mut reading = BufReader::new(tokio::io::AsyncReadExt::take(reading, 1024));
+        let mut reading = BufReader::new(tokio::io::AsyncReadExt::take(reading, REQUEST_SIZE_MAX));
         if !matches!(timeout(REQUEST_TIMEOUT, reading.read_line(&mut line)).await, Ok(Ok(_))) {
             return;
         }
@@ -208,10 +218,34 @@ impl Supervisor {
         match args[..] {
             ["status"] => return Ok(json!(self.status())),
             ["stop"] => self.is_stopping = true,
-            ["heal"] => self.set_cuts(Links::new())?,
-            ["cut", a, b] => self.set_cuts(&self.cuts | &self.layout.links_between(&[a, b])?)?,
+            ["heal"] => self.faults.cuts.clear(),
+            ["heal", a, b] => {
+                self.faults.cuts = &self.faults.cuts - &self.layout.links_between(&[a, b])?;
+            }
+            ["cut", a, b] => self.faults.cuts.extend(self.layout.links_between(&[a, b])?),
             ["partition", ref groups @ ..] => {
-                self.set_cuts(self.layout.links_of_partition(groups)?)?;
+                self.faults.cuts = self.layout.links_of_partition(groups)?;
+            }
+            ["link", a, b] => {
+                let links = self.layout.links_between(&[a, b])?;
+                self.faults.speeds.retain(|link, _| !links.contains(link));
+            }
+            ["link", a, b, latency_ms, bytes_per_second] => {
+                let speed = link_speed(latency_ms, bytes_per_second)?;
+                let links = self.layout.links_between(&[a, b])?;
+                self.faults.speeds.extend(links.into_iter().map(|link| (link, speed)));
+            }
+            ["lose", node, keyspace, ref keys @ ..] => {
+                let process = self.process(node)?;
+                let node = process.node;
+                ensure!(process.state() == "running", "node {node} is not running");
+                faults::lose(&self.layout, node, keyspace, keys)?;
+            }
+            ["pause", name] if let Some(layer) = Layer::named(name) => {
+                self.faults.paused.insert(layer);
+            }
+            ["resume", name] if let Some(layer) = Layer::named(name) => {
+                self.faults.paused.remove(&layer);
             }
             ["kill", node] => self.process(node)?.kill()?,
             ["start", node] => self.process(node)?.start()?,
@@ -219,6 +253,7 @@ impl Supervisor {
             ["resume", node] => self.process(node)?.resume()?,
             _ => bail!("`{request}` is not a valid request"),
         }
+        self.faults.write(&self.layout)?;
         Ok(json!({ "done": request }))
     }
 
@@ -231,21 +266,8 @@ impl Supervisor {
             state: process.state().into(),
             pid: process.pid(),
         };
-        Processes { nodes: self.processes.iter().map(node).collect() }
-    }
-
-    /// Tells each node which of its links are cut.
-    fn set_cuts(&mut self, cuts: Links) -> anyhow::Result<()> {
-        for node in self.layout.nodes() {
-            let own = cuts.iter().filter(|(from, _)| *from == node);
-            let text: String = own.map(|(_, to)| format!("{to}\n")).collect();
-            // Renamed into place: a node that read an empty file would restore its links.
-            let path = self.layout.directory(node).join("cut");
-            fs::write(path.with_extension("new"), text)?;
-            fs::rename(path.with_extension("new"), path)?;
-        }
-        self.cuts = cuts;
-        Ok(())
+        let nodes = self.processes.iter().map(node).collect();
+        Processes { nodes, faults: self.faults.describe() }
     }
 
     fn process(&mut self, name: &str) -> anyhow::Result<&mut Process> {
@@ -290,6 +312,16 @@ impl Supervisor {
     }
 }
 
+fn link_speed(latency_ms: &str, bytes_per_second: &str) -> anyhow::Result<LinkSpeed> {
+    let latency_ms = latency_ms.parse().ok().filter(|ms| *ms <= LATENCY_MS_MAX);
+    Ok(LinkSpeed {
+        latency_ms: latency_ms.context("the latency must be from 0 to 60,000 ms")?,
+        bytes_per_second: bytes_per_second
+            .parse()
+            .context("the bandwidth is no number of bytes")?,
+    })
+}
+
 /// Opens the control socket, which also keeps a second run out of the directory.
 fn listen(layout: &Layout) -> anyhow::Result<UnixListener> {
     create_directory(&layout.root)?;
@@ -312,7 +344,7 @@ fn is_ready(layout: &Layout, node: u16) -> bool {
     layout.status(node).is_ok_and(|status| status::links_down_count(&status) == 0)
 }
 
-fn check_free(address: SocketAddr) -> anyhow::Result<()> {
+pub(super) fn check_free(address: SocketAddr) -> anyhow::Result<()> {
     match TcpListener::bind(address) {
         Ok(_) => Ok(()),
         Err(error) if error.kind() == ErrorKind::AddrInUse => {
