@@ -1,8 +1,8 @@
 //! Experiments with the production code at scale, in virtual time.
 //!
 //! Each experiment fills a [`Section`] with tables, plots and whether each target was met. `cargo
-//! run --release -p lab -- all` runs them all and writes the results into `docs/scale.md`, between
-//! markers that name the experiment. The rest of that page is written by hand.
+//! run --release --bin lab -- all` runs them all and writes the results into `docs/scale.md`,
+//! between markers that name the experiment. The rest of that page is written by hand.
 //!
 //! Each experiment has a fixed seed. Only CPU times and memory vary between runs.
 
