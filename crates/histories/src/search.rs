@@ -23,6 +23,9 @@ use crate::steps::{Operation, Steps};
 /// How many states the search of one group may make before it gives up.
 const WORK_MAX: usize = 300_000;
 
+/// In a second search, how many of them the open writes before one call may take.
+const ATTEMPT_WORK_MAX: usize = WORK_MAX / 100;
+
 /// How many calls an explanation shows in each of its lists.
 const SHOWN_MAX: usize = 12;
 
@@ -69,6 +72,7 @@ struct Search<'s, 'a> {
     answered: &'s [Operation<'a>],
     open: Vec<OpenWrite<'a>>,
     work: usize,
+    attempt_work_max: usize,
 }
 
 /// Searches an order. Both lists are sorted by when their calls began.
@@ -77,7 +81,22 @@ pub(crate) fn search<'a>(
     open: &[Operation<'a>],
     open_calls: OpenCalls,
 ) -> Outcome {
-    let mut search = Search { answered, open: open_writes(answered, open, open_calls), work: 0 };
+    let within = |attempt_work_max| {
+        let writes = open_writes(answered, open, open_calls);
+        run(Search { answered, open: writes, work: 0, attempt_work_max }, open)
+    };
+    match within(WORK_MAX) {
+        // One wrong choice can spend all work on the open writes that might mend it. A search that
+        // leaves such attempts early may find an order, but proves nothing if it finds none.
+        Outcome::GaveUp(_) if matches!(within(ATTEMPT_WORK_MAX), Outcome::Ordered) => {
+            Outcome::Ordered
+        }
+        outcome => outcome,
+    }
+}
+
+fn run<'a>(mut search: Search<'_, 'a>, open: &[Operation<'a>]) -> Outcome {
+    let answered = search.answered;
     let mut seen = BTreeSet::new();
     let mut stack = vec![(Position::default(), 0, Attempt::Plain)];
     // Each call that was ever taken, with the one before it in that order; counted from 1.
@@ -193,8 +212,9 @@ impl<'a> Search<'_, 'a> {
         };
         let (mut found, mut seen) = (Vec::new(), BTreeSet::new());
         let mut queue = VecDeque::from([(from.clone(), true, None)]);
+        let work_max = WORK_MAX.min(self.work + self.attempt_work_max);
         while let Some((state, may_merge, just_set)) = queue.pop_front()
-            && self.work <= WORK_MAX
+            && self.work <= work_max
         {
             let hides = |steps| just_set.is_some() && overwritten_key(steps) == just_set;
             let after = state.after(&operation.steps, now);
