@@ -330,6 +330,12 @@ fn draw_resources(setup: &mut Setup, features: &Features, rng: &mut Rng) {
         resources.wan_bytes_per_ms = Some(bytes_per_ms);
         setup.coordination.replication_lag_max_ms = pick(rng, &[0, 0, 0, 1_000]);
         resources.lan_bytes_per_ms = None;
+        // A follower catches up by one window, a quarter of the send queue, in each round trip. It
+        // could never do so if the load were more than that.
+        let round_trip_size = 2 * setup.near.usual_ms * value_size / Workload::CACHE_EVERY_MS;
+        if resources.send_queue_size / 4 < round_trip_size {
+            resources.send_queue_size = 1 << 20;
+        }
         resources.disk_bytes_per_ms = resources.disk_bytes_per_ms.max(Some(5_000));
     }
     // Room for some dozens of keys.

@@ -254,6 +254,21 @@ fn repairs_beside_snapshots_do_not_keep_a_busy_link_full() {
     pass("mixed", 37_001_913);
 }
 
+/// The search gave up on a history that needs none of its 32 open writes.
+#[test]
+#[ignore = "runs in CI"]
+fn open_writes_do_not_hide_a_plain_order() {
+    pass("mixed", 42_001_044);
+}
+
+/// The window between two neighbours carried less than the load.
+#[test]
+#[ignore = "runs in CI"]
+fn a_world_with_a_busy_link_can_carry_its_load_to_followers() {
+    marks::check!(backlog_drained_under_load);
+    pass("mixed", 42_000_447);
+}
+
 /// Slow nodes never got out of their overload. A new home asked for all shards again whenever its
 /// reads timed out, and a winner that stood for further shards fell silent in those it had won.
 #[test]
