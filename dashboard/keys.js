@@ -34,8 +34,9 @@ export function keys(_, { parts: [named, encodedKey], query }) {
   const chosen = key !== null && detail(keyspace, key);
   return h("div.keys", { "data-chosen": key !== null },
     card({ id: "found", title: "Keys" },
-      search("keys", KEYSPACES, scan, () => { scan = null; }), results(scan, key),
-      creation(scan)),
+      search("keys", KEYSPACES, scan, () => { scan = null; }),
+      // One element, or the form below would be made anew whenever their number changes.
+      h("div.stack", {}, results(scan, key)), creation(scan)),
     key === null ? h("div.card.placeholder", {},
       empty("Choose a key to see its value, its versions, and which replicas have them."))
       : h("div.stack", { id: "key", key: encodedKey }, chosen));
