@@ -87,7 +87,7 @@ async function fallsThroughTheLayers(page) {
   await click(page, "Resume", "#layers tr", "Live");
   assert.equal(cli("dbsize").trim(), "2", "sample traffic has a keyspace of its own");
   await click(page, "Pause", "#layers tr", "Merkle");
-  await shows(page, "#layers tr:last-child", /paused/);
+  await shows(page, "#layers tbody tr:last-child", /paused/);
   await chooseNode(page, 5);
   await click(page, "Lose the rows of visits");
   await shows(page, '#replicas [data-node="5"]', /no value/);
