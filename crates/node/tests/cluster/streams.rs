@@ -300,3 +300,33 @@ pub fn a_write_waits_for_its_dependencies(
         shown => Err(format!("{other:?} shows {shown:?}")),
     }
 }
+
+/// A replica with a replaced disk has no log, and so proposes a snapshot to whoever lacks a write.
+#[test]
+fn a_pause_in_a_long_backlog_is_no_reason_for_snapshots() {
+    marks::check!(paused_backlog_outwaited);
+    let mut net = Net::start_with(&[3, 3], 1, |config| {
+        config.coordination.wan_bytes_per_second = 5_000;
+        config.coordination.page_size = 500;
+        config.coordination.ops_given_max = 50;
+    });
+    net.run(2_000);
+    cut_datacenters(&mut net, [1, 2, 3], [4, 5, 6]);
+    write_for(&mut net, &[1], 8_000);
+    let replaced = id(if net.primary_beside(id(1), "k") == id(3) { 2 } else { 3 });
+    net.empty(replaced);
+    net.run(10_000);
+    let snapshots_count = |net: &Net, node| net.nodes[&node].status().delivered.snapshot_syncs;
+    assert!(snapshots_count(&net, replaced) > 0);
+
+    net.heal();
+    net.run(8_000);
+    let arrived_count = net.nodes[&id(4)].status().delivered.total();
+    assert!((100..3_000).contains(&arrived_count), "{arrived_count} writes have arrived");
+    net.tap = Some(Box::new(|_, _, message| message.kind() == wire::Kind::Frame));
+    net.run(7_000);
+    net.tap = None;
+    net.run(60_000);
+    assert!(net.is_converged());
+    assert_eq!([4, 5, 6].map(|node| snapshots_count(&net, id(node))), [0; 3]);
+}

@@ -47,6 +47,8 @@ pub(crate) struct Incoming {
     /// By scope, what a neighbour has last said of its backlog, and when this node last did.
     far_backlogs: VecMap<u16, FarBacklog>,
     announced_at: VecMap<u16, Instant>,
+    /// By scope, the last backlog of all its shards that has come here or to a neighbour.
+    replays: VecMap<u16, Replay>,
     /// No stream has anything due before this.
     due: Option<Instant>,
     review_at: Option<Instant>,
@@ -55,8 +57,23 @@ pub(crate) struct Incoming {
 #[derive(Clone, Copy, Debug)]
 struct FarBacklog {
     by: NodeId,
-    has_all: bool,
     until: Instant,
+}
+
+/// For how long a backlog has been arriving in this datacenter.
+#[derive(Clone, Copy, Debug)]
+struct Replay {
+    since: Instant,
+    seen_at: Instant,
+}
+
+impl Replay {
+    /// A busy node or an election interrupts a backlog for seconds. Snapshots would then discard
+    /// the work so far, and suspend causal order. So a pause may last as long as that work took,
+    /// which at most doubles the time if the backlog really has ended.
+    fn may_continue(self, now: Instant) -> bool {
+        now.since(self.seen_at) < self.seen_at.since(self.since).clamp(BELIEVED_MS, GIVE_UP_MS)
+    }
 }
 
 /// Why operations are wanted from a peer.
@@ -142,8 +159,17 @@ impl Incoming {
             self.close_far_repairs(cx, scope);
         }
         if cx.replicas.contains(scope) {
-            self.far_backlogs
-                .insert(scope, FarBacklog { by, has_all, until: cx.now.plus(BELIEVED_MS) });
+            self.far_backlogs.insert(scope, FarBacklog { by, until: cx.now.plus(BELIEVED_MS) });
+            self.note_replay(cx.now, scope, has_all);
+        }
+    }
+
+    /// Notes that a backlog is arriving. If it leaves shards out, snapshots have begun.
+    fn note_replay(&mut self, now: Instant, scope: u16, has_all: bool) {
+        let earlier = self.replays.remove(&scope).filter(|replay| replay.may_continue(now));
+        if has_all {
+            let since = earlier.map_or(now, |replay| replay.since);
+            self.replays.insert(scope, Replay { since, seen_at: now });
         }
     }
 
@@ -211,11 +237,8 @@ impl Incoming {
             let is_expected = other.is_standing() || path != Path::ReadRepair;
             stream.has_backlog(cx.now) || is_expected && stream.is_bringing(cx.now)
         };
-        streams.any(is_bringing) || self.far_backlog_beside(cx, key.scope).is_some()
-    }
-
-    fn far_backlog_beside(&self, cx: &Context, scope: u16) -> Option<&FarBacklog> {
-        self.far_backlogs.get(&scope).filter(|it| cx.now < it.until && cx.is_reachable(it.by))
+        let is_believed = |it: &FarBacklog| cx.now < it.until && cx.is_reachable(it.by);
+        streams.any(is_bringing) || self.far_backlogs.get(&key.scope).is_some_and(is_believed)
     }
 
     /// Whether a shard's backlog is coming from a log afar that is not known to lack any of it.
@@ -226,11 +249,17 @@ impl Incoming {
         let scope = cx.scope(shard).start;
         let streams = self.streams.range(StreamKey::all_in(scope));
         let mut standing = streams.filter(|(key, _)| key.is_standing()).map(|(_, it)| it);
-        cx.takes_in_order(shard)
-            && !standing.clone().any(|stream| stream.has_hole_in(shard))
-            && (is_new
-                || standing.any(|stream| stream.is_bringing(cx.now))
-                || self.far_backlog_beside(cx, scope).is_some_and(|it| it.has_all))
+        if !cx.takes_in_order(shard) || standing.clone().any(|stream| stream.has_hole_in(shard)) {
+            return false;
+        }
+        if is_new || standing.any(|stream| stream.is_bringing(cx.now)) {
+            return true;
+        }
+        let replay = self.replays.get(&scope).filter(|replay| replay.may_continue(cx.now));
+        if replay.is_some_and(|replay| replay.seen_at.plus(BELIEVED_MS) <= cx.now) {
+            marks::hit!(paused_backlog_outwaited);
+        }
+        replay.is_some()
     }
 
     /// Asks after the standing streams that should have brought what is missing.
@@ -373,7 +402,7 @@ impl Incoming {
                 && (key.is_standing() || has_all(stream) && !cx.topology.is_near(key.peer))
         };
         let announced = self.streams.range(StreamKey::all_in(scope)).filter(is_announced);
-        let Some((key, first)) = announced.min_by_key(|(key, _)| !key.is_standing()) else {
+        let Some((_, first)) = announced.min_by_key(|(key, _)| !key.is_standing()) else {
             return;
         };
         let last = self.announced_at.entry(scope).or_default();
@@ -381,11 +410,14 @@ impl Incoming {
             return;
         }
         *last = cx.now;
+        let stream = first.id;
+        let has_all = has_all(first);
         for node in neighbours(cx, scope) {
             marks::hit!(backlog_announced);
-            cx.send(node, Message::FarBacklog { stream: first.id, has_all: has_all(first) });
+            cx.send(node, Message::FarBacklog { stream, has_all });
         }
-        if key.is_standing() {
+        self.note_replay(cx.now, scope, has_all);
+        if stream.kind == StreamKind::Standing {
             self.close_far_repairs(cx, scope);
         }
     }
